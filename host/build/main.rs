@@ -70,10 +70,6 @@ fn bindings(contract: &Path) -> String {
     path: {contract:?},
     world: "raft-node",
     ownership: Borrowing {{ duplicate_if_necessary: true }},
-    with: {{
-        "wasi:clocks": wasmtime_wasi::p2::bindings::clocks,
-        "wasi:random": wasmtime_wasi::p2::bindings::random,
-    }},
     imports: {{ default: trappable }},
     require_store_data_send: true,
 }});

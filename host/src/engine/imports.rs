@@ -1,28 +1,24 @@
 //! The imports of a component instance, linked one interface at a time, and limits on its memory.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use amaters_cluster_core::{Effect, FailureEvent, Input, LogIndex, LogLevel, NodeId, Term, Ticket, Timestamp, Token};
 use wasmtime::component::{HasSelf, Linker, ResourceTable};
 use wasmtime::{ResourceLimiter, Result};
-use wasmtime_wasi::clocks::{HostMonotonicClock, HostWallClock, WasiClocks, WasiClocksCtxView};
-use wasmtime_wasi::p2::bindings as wasi;
-use wasmtime_wasi::random::{Deterministic, WasiRandom};
-use wasmtime_wasi::{WasiCtx, WasiCtxBuilder};
 
 use super::accelerator::{AcceleratorConfig, link_accelerator};
 use super::bindings::amaters::cluster::{events, log, network, outcomes, snapshots, state_machine, storage};
 use super::convert::{core_cluster_id, core_snapshot_id, or_none};
 use super::guest_limits::{GuestLimits, in_one_line};
 use super::key_handles::{KeyHandles, link_keys};
-use super::{Clock, ClockAndRandom, Driver};
+use super::wasi::link_wasi;
+use super::{ClockAndRandom, Driver};
 
 /// What the imports of an instance work with, such as the driver and the limits.
 pub(super) struct InstanceState<D> {
     pub(super) driver: D,
     pub(super) guest_limits: GuestLimits,
-    wasi: WasiCtx,
+    pub(super) ambient: ClockAndRandom,
     pub(super) table: ResourceTable,
     pub(super) meter: MemoryLimiter,
     pub(super) keys: KeyHandles,
@@ -37,17 +33,11 @@ pub(super) struct InstanceState<D> {
 
 impl<D> InstanceState<D> {
     pub(super) fn new(driver: D, ambient: ClockAndRandom, memory: usize) -> Self {
-        let mut wasi = WasiCtxBuilder::new();
-        wasi.monotonic_clock(HostClock(Arc::clone(&ambient.clock)));
-        wasi.wall_clock(HostClock(ambient.clock));
-        if let Some(seed) = ambient.seed {
-            wasi.secure_random(Deterministic::new(seed.to_be_bytes().to_vec()));
-        }
         let meter = MemoryLimiter { memory, refused: None };
         Self {
             driver,
             guest_limits: GuestLimits::new(memory),
-            wasi: wasi.build(),
+            ambient,
             table: ResourceTable::new(),
             meter,
             keys: KeyHandles::default(),
@@ -102,14 +92,7 @@ impl<D: Driver> InstanceState<D> {
 /// Links the imports of the WIT world, one interface at a time.
 pub(super) fn linker<D: Driver>(engine: &wasmtime::Engine) -> Result<Linker<InstanceState<D>>> {
     let mut linker = Linker::new(engine);
-    wasi::clocks::monotonic_clock::add_to_linker::<InstanceState<D>, WasiClocks>(&mut linker, |host| {
-        WasiClocksCtxView { ctx: host.wasi.clocks(), table: &mut host.table }
-    })?;
-    wasi::clocks::wall_clock::add_to_linker::<InstanceState<D>, WasiClocks>(&mut linker, |host| WasiClocksCtxView {
-        ctx: host.wasi.clocks(),
-        table: &mut host.table,
-    })?;
-    wasi::random::random::add_to_linker::<InstanceState<D>, WasiRandom>(&mut linker, |host| host.wasi.random())?;
+    link_wasi(&mut linker)?;
     storage::add_to_linker::<_, HasSelf<_>>(&mut linker, |host| host)?;
     snapshots::add_to_linker::<_, HasSelf<_>>(&mut linker, |host| host)?;
     network::add_to_linker::<_, HasSelf<_>>(&mut linker, |host| host)?;
@@ -326,27 +309,5 @@ impl ResourceLimiter for MemoryLimiter {
 
     fn memories(&self) -> usize {
         1
-    }
-}
-
-struct HostClock(Arc<dyn Clock>);
-
-impl HostMonotonicClock for HostClock {
-    fn resolution(&self) -> u64 {
-        1
-    }
-
-    fn now(&self) -> u64 {
-        self.0.now().0
-    }
-}
-
-impl HostWallClock for HostClock {
-    fn resolution(&self) -> Duration {
-        Duration::from_millis(1)
-    }
-
-    fn now(&self) -> Duration {
-        Duration::from_millis(self.0.wall_time().0)
     }
 }

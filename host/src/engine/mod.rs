@@ -21,6 +21,7 @@ mod key_handles;
 mod native;
 mod precompiled;
 mod sandbox;
+mod wasi;
 mod wasm;
 
 pub use clock::{Clock, SystemClock};

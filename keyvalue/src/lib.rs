@@ -1,0 +1,1 @@
+//! wasi:keyvalue for wasmtime hosts, on a replicated map.

@@ -1,0 +1,1 @@
+//! Witnesses for two Ukehi nodes in S3, GCS, Azure or an HTTP server.
