@@ -170,6 +170,9 @@ impl ChangeHistory {
         value: Option<Bytes>,
         expires: Timestamp,
     ) {
+        if database == Database::RESERVED {
+            return;
+        }
         // A value that is a slice of the command keeps it in memory, and then the key can, too.
         let keeps_command = value.as_ref().is_some_and(|value| !value.is_empty() && self.place_of(value).is_some());
         let shared = if keeps_command { self.place_of(key) } else { None };

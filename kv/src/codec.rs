@@ -29,6 +29,9 @@ pub(super) const TRANSACTION_TAG: u8 = 2;
 /// First byte of a [`MixedTransaction`](super::MixedTransaction). The 3 between is `DATABASE_TAG`,
 /// which precedes the number of a database.
 pub(super) const MIXED_TRANSACTION_TAG: u8 = 4;
+/// First byte of a [`CheckedTransaction`](super::CheckedTransaction), or of its
+/// [`Conflict`](super::Conflict).
+pub(super) const CHECKED_TRANSACTION_TAG: u8 = 5;
 
 /// Encoded size in bytes of the first byte, the variant, lengths and small fields, at most.
 const OVERHEAD: usize = 24;

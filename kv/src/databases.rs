@@ -20,13 +20,18 @@ const DATABASE_TAG: u8 = 3;
 /// Number of databases.
 const COUNT: u8 = 16;
 
-/// A database, from 0 to 15.
+/// A database, from 0 to 15, or the [reserved](Self::RESERVED) one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Database(u8);
 
 impl Database {
     /// Database 0, which all versions have.
     pub const ZERO: Self = Self(0);
+
+    /// A database for the server's own state, such as apps. Clients have no number for it, its
+    /// changes are not recorded, and [`Write::FlushDatabases`](crate::Write::FlushDatabases) keeps
+    /// its keys.
+    pub const RESERVED: Self = Self(COUNT);
 
     /// Feature level that all members must support before another database than 0 is used.
     pub const LEVEL: FeatureLevel = FeatureLevel(3);
@@ -38,12 +43,16 @@ impl Database {
         (number < COUNT.into()).then_some(Self(low))
     }
 
-    /// All databases.
+    /// All databases but the reserved one.
     pub fn all() -> impl DoubleEndedIterator<Item = Self> {
         (0..COUNT).map(Self)
     }
 
-    /// The database's number, from 0 to 15.
+    fn all_and_reserved() -> impl Iterator<Item = Self> {
+        (0..=COUNT).map(Self)
+    }
+
+    /// The database's number, from 0 to 15; 16 for the reserved one.
     #[must_use]
     pub fn number(self) -> u8 {
         self.0
@@ -59,7 +68,7 @@ impl Database {
     /// with an invalid address are returned unchanged, and can't be decoded.
     pub(crate) fn of(command: &[u8]) -> (Self, &[u8]) {
         match command {
-            [DATABASE_TAG, number @ 1..COUNT, rest @ ..] if SUPPORTED_LEVEL >= Self::LEVEL => (Self(*number), rest),
+            [DATABASE_TAG, number @ 1..=COUNT, rest @ ..] if SUPPORTED_LEVEL >= Self::LEVEL => (Self(*number), rest),
             _ => (Self::ZERO, command),
         }
     }
@@ -74,7 +83,8 @@ impl Serialize for Database {
 impl<'de> Deserialize<'de> for Database {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let number = u32::deserialize(deserializer)?;
-        Self::new(number.into()).ok_or_else(|| de::Error::custom("there is no such database"))
+        let reserved = (number == u32::from(COUNT)).then_some(Self::RESERVED);
+        Self::new(number.into()).or(reserved).ok_or_else(|| de::Error::custom("there is no such database"))
     }
 }
 
@@ -151,11 +161,11 @@ impl Databases {
     }
 
     fn tables(&self) -> impl Iterator<Item = (Database, &Table)> {
-        Database::all().zip([&self.zero].into_iter().chain(&self.others))
+        Database::all_and_reserved().zip([&self.zero].into_iter().chain(&self.others))
     }
 
     fn tables_mut(&mut self) -> impl Iterator<Item = (Database, &mut Table)> {
-        Database::all().zip([&mut self.zero].into_iter().chain(&mut self.others))
+        Database::all_and_reserved().zip([&mut self.zero].into_iter().chain(&mut self.others))
     }
 
     /// Database 0, and others that have keys.
@@ -234,7 +244,7 @@ impl Databases {
 /// Ignores which database is selected, and databases without keys.
 impl PartialEq for Databases {
     fn eq(&self, other: &Self) -> bool {
-        self.swapped == other.swapped && Database::all().all(|database| self.get(database) == other.get(database))
+        self.swapped == other.swapped && Database::all_and_reserved().all(|database| self.get(database) == other.get(database))
     }
 }
 

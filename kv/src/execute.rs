@@ -29,7 +29,11 @@ impl KeyValue {
             }
             Write::Append { key, value } => self.append(key, value).encode(),
             Write::FlushAll => self.flush(&[selected]),
-            Write::FlushDatabases => self.flush(&self.databases.in_use()),
+            Write::FlushDatabases => {
+                let mut databases = self.databases.in_use();
+                databases.retain(|database| *database != Database::RESERVED);
+                self.flush(&databases)
+            }
             Write::SwapDatabases { one, other } => self.swap_databases(one, other),
             Write::FenceNext { name } => {
                 self.fences.next(name, entry).map_or_else(Reply::Failed, Reply::Token).encode()

@@ -34,6 +34,7 @@
 #![doc = include_str!("format.md")]
 
 mod changes;
+mod checked_transaction;
 mod codec;
 #[cfg(feature = "component")]
 #[allow(unsafe_code, reason = "wit-bindgen's glue to the host is unsafe by nature")]
@@ -72,7 +73,7 @@ use amaters_cluster_core::{
 use bytes::Bytes;
 
 use changes::{ChangeHistory, KeyFilter};
-use codec::{MIXED_TRANSACTION_TAG, TRANSACTION_TAG};
+use codec::{CHECKED_TRANSACTION_TAG, MIXED_TRANSACTION_TAG, TRANSACTION_TAG};
 use databases::Databases;
 use digest::{Digest, PartHash};
 use fences::Fences;
@@ -80,6 +81,7 @@ use recent_keys::RecentKeys;
 use snapshot::{RestoreProgress, RestoredMetadata, SnapshotCursor};
 
 pub use changes::{Change, Event, MAX_CHANGES, MAX_CHANGES_BYTES};
+pub use checked_transaction::{CheckedTransaction, Conflict, Expected};
 pub use codec::{Begins, Condition, Expiry, Failure, Holder, Query, Reply, Write};
 pub use databases::{Database, DatabaseSet};
 pub use glob::{Pattern as GlobPattern, matches as glob_matches};
@@ -165,6 +167,7 @@ impl StateMachine for KeyValue {
         match query.first() {
             Some(&TRANSACTION_TAG) => self.query_transaction(database, query),
             Some(&MIXED_TRANSACTION_TAG) => self.query_mixed_transaction(query),
+            Some(&CHECKED_TRANSACTION_TAG) => self.query_checked_transaction(query),
             _ if text_commands::is_text(query) => text_commands::in_words(&answer(text_commands::query(query))),
             _ => answer(Query::decode(query)),
         }
@@ -274,6 +277,7 @@ impl KeyValue {
         match command.first() {
             Some(&TRANSACTION_TAG) => return self.transact(entry, command),
             Some(&MIXED_TRANSACTION_TAG) => return self.transact_mixed(entry, command),
+            Some(&CHECKED_TRANSACTION_TAG) => return self.transact_checked(entry, command),
             _ => {}
         }
         let is_text = text_commands::is_text(command);

@@ -120,7 +120,7 @@ impl<'a> MixedTransaction<'a> {
     }
 }
 
-fn level<'s, 'a: 's>(steps: impl IntoIterator<Item = &'s Step<'a>>) -> FeatureLevel {
+pub(super) fn level<'s, 'a: 's>(steps: impl IntoIterator<Item = &'s Step<'a>>) -> FeatureLevel {
     let levels = steps.into_iter().map(|step| match step {
         Step::Write(write) => write.level(),
         Step::Query(query) => query.level(),
@@ -128,7 +128,7 @@ fn level<'s, 'a: 's>(steps: impl IntoIterator<Item = &'s Step<'a>>) -> FeatureLe
     levels.max().unwrap_or(FeatureLevel(1))
 }
 
-fn check<'s, 'a: 's>(
+pub(super) fn check<'s, 'a: 's>(
     watched: impl IntoIterator<Item = &'s Watched<'a>>,
     steps: impl IntoIterator<Item = &'s Step<'a>>,
 ) -> Result<(), Failure> {
@@ -161,7 +161,7 @@ impl KeyValue {
         self.mixed_steps_of(bytes).map_or_else(|reply| reply, |steps| self.apply_steps(entry, steps.into_iter()))
     }
 
-    fn apply_steps<'a>(&mut self, entry: EntryId, steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>) -> Bytes {
+    pub(super) fn apply_steps<'a>(&mut self, entry: EntryId, steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>) -> Bytes {
         let (mut outcome, mut copied) = (OutcomeEncoder::to(steps.len()), 0);
         for (database, step) in steps {
             self.databases.select(database);
@@ -193,7 +193,7 @@ impl KeyValue {
         self.mixed_steps_of(bytes).map_or_else(|reply| reply, |steps| self.answer_steps(steps.into_iter()))
     }
 
-    fn answer_steps<'a>(&self, steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>) -> Bytes {
+    pub(super) fn answer_steps<'a>(&self, steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>) -> Bytes {
         let mut outcome = OutcomeEncoder::to(steps.len());
         for (database, step) in steps {
             let Step::Query(query) = step else { return failed(Failure::NotUnderstood) };
@@ -287,7 +287,7 @@ fn too_long() -> Bytes {
     failed(Failure::AnswerTooLong)
 }
 
-fn failed(failure: Failure) -> Bytes {
+pub(super) fn failed(failure: Failure) -> Bytes {
     Reply::Failed(failure).encode()
 }
 

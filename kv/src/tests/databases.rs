@@ -125,7 +125,7 @@ fn a_command_concerns_only_its_database() {
 fn numbers_beyond_15_and_nested_databases_are_no_commands() {
     let mut map = KeyValue::new();
     for bytes in
-        [&b"\x03\x10\x01\x06"[..], b"\x03\x00\x01\x06", b"\x03\x01\x03\x01\x01\x06", b"\x01\x1c\x01k\x10", b"\x03\x01"]
+        [&b"\x03\x11\x01\x06"[..], b"\x03\x00\x01\x06", b"\x03\x01\x03\x01\x01\x06", b"\x01\x1c\x01k\x11", b"\x03\x01"]
     {
         let refused = Reply::Failed(crate::Failure::NotUnderstood).encode();
         assert_eq!((map.write(entry(1, 1), bytes), map.query(bytes)), (refused.clone(), refused));
