@@ -244,7 +244,8 @@ impl Databases {
 /// Ignores which database is selected, and databases without keys.
 impl PartialEq for Databases {
     fn eq(&self, other: &Self) -> bool {
-        self.swapped == other.swapped && Database::all_and_reserved().all(|database| self.get(database) == other.get(database))
+        self.swapped == other.swapped
+            && Database::all_and_reserved().all(|database| self.get(database) == other.get(database))
     }
 }
 

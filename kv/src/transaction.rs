@@ -161,7 +161,11 @@ impl KeyValue {
         self.mixed_steps_of(bytes).map_or_else(|reply| reply, |steps| self.apply_steps(entry, steps.into_iter()))
     }
 
-    pub(super) fn apply_steps<'a>(&mut self, entry: EntryId, steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>) -> Bytes {
+    pub(super) fn apply_steps<'a>(
+        &mut self,
+        entry: EntryId,
+        steps: impl ExactSizeIterator<Item = (Database, Step<'a>)>,
+    ) -> Bytes {
         let (mut outcome, mut copied) = (OutcomeEncoder::to(steps.len()), 0);
         for (database, step) in steps {
             self.databases.select(database);

@@ -7,6 +7,7 @@
 #![cfg_attr(test, recursion_limit = "256")] // a test has a large JSON literal
 
 pub mod admin;
+mod apps;
 pub mod changes;
 pub mod cli;
 pub mod client;

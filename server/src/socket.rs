@@ -7,6 +7,7 @@ use amaters_cluster::tls::{Socket, Tls};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 
+use crate::apps::AdminApi;
 use crate::resp::Access;
 
 /// A listening port, with or without TLS.
@@ -15,6 +16,8 @@ pub struct Port {
     pub(crate) listener: TcpListener,
     pub(crate) tls: Option<Tls>,
     pub(crate) access: Access,
+    /// The routes for apps, if this is the admin port of the program.
+    pub(crate) apps: Option<AdminApi>,
 }
 
 impl Port {
@@ -23,13 +26,17 @@ impl Port {
     #[must_use]
     pub fn new(listener: TcpListener, tls: Option<Tls>) -> Self {
         let access = Access::new(tls.is_some());
-        Self { listener, tls, access }
+        Self { listener, tls, access, apps: None }
     }
 
     /// Clients authenticate as the users of `access`, instead of only as `default`.
     #[must_use]
     pub fn with(self, access: Access) -> Self {
         Self { access, ..self }
+    }
+
+    pub(crate) fn with_apps(self, apps: AdminApi) -> Self {
+        Self { apps: Some(apps), ..self }
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {

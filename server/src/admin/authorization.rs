@@ -25,8 +25,8 @@ pub(super) fn is_health_check(method: &Method, path: &str) -> bool {
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
-pub(super) struct Requester {
-    pub(super) login: Login,
+pub(crate) struct Requester {
+    pub(crate) login: Login,
     /// The node whose certificate the client used; `None` for other clients.
     pub(super) node: Option<NodeId>,
 }
@@ -90,7 +90,8 @@ impl Requester {
             let is_for_node = self.node.is_some() && of_nodes.contains(&path);
             return if is_for_node { Ok(()) } else { Err(AccessDenied::NoLogin) };
         };
-        let (may, right) = if is_order {
+        // An app may print its secrets.
+        let (may, right) = if is_order || path.starts_with("/apps/") {
             (user.may_all_of("admin"), "+@admin")
         } else if path.starts_with("/snapshots") {
             (user.may_all_of("admin") && user.may_with_all(KeyAccess::READ), "+@admin and ~*")

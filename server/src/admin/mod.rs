@@ -17,6 +17,7 @@
 //! | `POST /keys/rotate` | makes this node, the leader, encrypt with the version of the key in a [`RotateRequest`]; 200 and an [`EncryptionView`] afterwards, 202 if it takes longer than 8 s |
 //! | `GET /snapshots/INDEX/TERM/OFFSET` | 200 and up to 1 MiB of that snapshot from `OFFSET` on, empty at its end; 410 once it was deleted |
 //! | `GET /changes?prefix=P&key=K&since=N` | 200 and the changes of keys as endless [server-sent events](changes); 410 if some are no longer available |
+//! | `GET /apps`, and routes below it | the cluster's apps, their deployment and their logs: see `docs/admin-api.md` |
 //! | `GET /metrics` | 200 and Prometheus' text format 0.0.4; all names start with `amaters_cluster_` |
 //!
 //! A rejected change gets 409 and the reason, or 421 if it must be sent to another node, the
@@ -44,7 +45,7 @@
 //! | TLS handshake | 5 s | `slow_handshake`, `tls_…` |
 //! | a request's header, from its first byte or the start of the connection | 5 s, 16 KiB | `slow_header`, `malformed` |
 //! | a request and its answer | 10 s | `slow_request` |
-//! | a request's body | 64 KiB (413) | |
+//! | a request's body | 64 KiB, or 512 KiB of a component (413) | |
 //! | a connection between two requests | 60 s | `idle` |
 //! | a stream that the client does not read | 30 s | `slow_stream` |
 
@@ -84,6 +85,9 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tower::Service;
+
+#[cfg(feature = "apps")]
+pub(crate) use {authorization::Requester, routes::CHANGE, routes::error};
 
 pub use cluster::{ClusterView, NodeView};
 pub use cluster_health::{ClusterHealth, Severity};
@@ -139,12 +143,13 @@ pub async fn serve<S: StatusSource>(
 ) -> prometheus::Result<()> {
     let (port, metrics) = (port.into(), Arc::new(AdminMetrics::register(registry)?));
     let is_local = port.local_addr().is_ok_and(|address| address.ip().is_loopback());
-    let Port { listener, tls, access } = port;
+    let Port { listener, tls, access, apps } = port;
     let load = LoadHistory::default();
     let mut recording = pin!(load.clone().keep(source.clone(), info.clients.clone()));
     let state = AdminState {
         source,
         access,
+        apps,
         feed,
         info,
         status_cache: StatusCache::default(),

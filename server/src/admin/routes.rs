@@ -29,6 +29,7 @@ use super::members::{ChangeRequest, MembersView};
 use super::metrics::AdminMetrics;
 use super::view::{NodeInfo, StatusView};
 use super::{AuthenticatedSignal, RemoteAddress, changes, cluster, control, load, page};
+use crate::apps::AdminApi;
 use crate::changes::Feed;
 use crate::resp::Access;
 use amaters_cluster::error::{RaftError, RaftResult};
@@ -39,7 +40,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 
 /// Time that a response waits for a membership change or a snapshot: less than the time limit of a
 /// request.
-pub(super) const CHANGE: Duration = Duration::from_secs(8);
+pub(crate) const CHANGE: Duration = Duration::from_secs(8);
 
 /// Maximum size of a request's body, in bytes.
 const BODY_BYTES: usize = 64 << 10;
@@ -97,6 +98,7 @@ impl StatusSource for Handle {
 pub(super) struct AdminState<S> {
     pub(super) source: S,
     pub(super) access: Access,
+    pub(super) apps: Option<AdminApi>,
     pub(super) feed: Feed,
     pub(super) info: NodeInfo,
     pub(super) status_cache: StatusCache,
@@ -142,10 +144,11 @@ pub(super) fn router<S: StatusSource>(state: Arc<AdminState<S>>) -> Router {
         .route("/keys/rotate", post(control::rotate_key::<S>))
         .route("/snapshots", post(control::take_snapshot::<S>))
         .route("/snapshots/{index}/{term}/{offset}", get(control::snapshot_part::<S>))
+        .merge(state.apps.as_ref().map(AdminApi::router).unwrap_or_default())
         .fallback(|| async {
             error(
                 StatusCode::NOT_FOUND,
-                "expected /, /status, /cluster, /history, /config, /members, /healthz, /readyz, /metrics, /changes, /transfer, /keys/rotate or /snapshots",
+                "expected /, /status, /cluster, /history, /config, /members, /healthz, /readyz, /metrics, /changes, /apps, /transfer, /keys/rotate or /snapshots",
             )
         })
         .method_not_allowed_fallback(|| async {
@@ -256,7 +259,9 @@ async fn readyz<S: StatusSource>(State(state): SharedAdminState<S>) -> (StatusCo
         Err(_) => Err(format!("no majority has confirmed a leader within {} ms", ANSWER.as_millis())),
     };
     let status = state.status().await.and_then(|status| ready(&status));
-    verdict(status.and(read)) // the status has the more specific error
+    let has_apps = state.apps.as_ref().is_none_or(AdminApi::is_ready);
+    let apps = if has_apps { Ok(()) } else { Err("this node is still compiling its apps".to_owned()) };
+    verdict(status.and(read).and(apps)) // the status has the most specific error
 }
 
 async fn metrics<S: StatusSource>(State(state): SharedAdminState<S>) -> Response {
@@ -299,7 +304,7 @@ fn verdict(outcome: Result<(), String>) -> (StatusCode, String) {
     }
 }
 
-pub(super) fn error(code: StatusCode, reason: &str) -> Response {
+pub(crate) fn error(code: StatusCode, reason: &str) -> Response {
     (code, Json(json!({ "error": reason }))).into_response()
 }
 
@@ -318,7 +323,7 @@ async fn guard<S: StatusSource>(State(state): SharedAdminState<S>, mut request: 
     let foreign = foreign(request.headers(), has_tls, state.is_local).filter(|_| !may_be_foreign);
     let response = if let Some(reason) = foreign {
         error(StatusCode::FORBIDDEN, reason)
-    } else if announced(request.headers()) > BODY_BYTES as u64 {
+    } else if announced(request.headers()) > BODY_BYTES as u64 && request.uri().path() != "/apps/chunks" {
         error(StatusCode::PAYLOAD_TOO_LARGE, &format!("expected a body of at most {BODY_BYTES} bytes"))
     } else {
         let requester = Requester::of(&state.access, (&caller, remote), request.headers(), async {

@@ -378,7 +378,7 @@ async fn unknown_paths_and_methods_get_an_error_text() {
         (code, body.as_str()),
         (
             404,
-            r#"{"error":"expected /, /status, /cluster, /history, /config, /members, /healthz, /readyz, /metrics, /changes, /transfer, /keys/rotate or /snapshots"}"#
+            r#"{"error":"expected /, /status, /cluster, /history, /config, /members, /healthz, /readyz, /metrics, /changes, /apps, /transfer, /keys/rotate or /snapshots"}"#
         )
     );
     for path in ["/status", "/healthz", "/readyz", "/metrics"] {

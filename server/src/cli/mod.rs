@@ -1,4 +1,4 @@
-//! The command line: `ukehi start`, `status`, `top`, `transfer`, `member`, `demo`, `bench`, `wal`,
+//! The command line: `ukehi start`, `status`, `top`, `transfer`, `member`, `app`, `demo`, `bench`, `wal`,
 //! `backup`, `restore`, `recover`, `snapshot`, `key` and `cert`.
 //!
 //! Exit codes: 0 for success; 2 for invalid options in the command line, environment or
@@ -16,6 +16,8 @@ use clap::{Parser, Subcommand};
 #[macro_use]
 mod output; // first, since its macros are used below
 
+#[cfg_attr(not(feature = "apps"), path = "app/omitted.rs")]
+mod app;
 pub mod backup;
 pub mod bench;
 pub mod cert;
@@ -114,6 +116,8 @@ enum Command {
     /// Lists and changes the members
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Deploys and manages apps: WebAssembly components that answer HTTP requests
+    App(app::AppArgs),
     /// Shows how a cluster on this machine survives the loss of its leader
     #[cfg(unix)]
     Demo(demo::DemoOptions),
@@ -197,6 +201,7 @@ impl Command {
                 transfer::run(&admin, to)
             }
             Self::Member(command) => member::command(command),
+            Self::App(args) => app::command(&args),
             #[cfg(unix)]
             Self::Demo(options) => demo::command(&options),
             Self::Bench(options) => bench::command(&options),

@@ -95,6 +95,8 @@ pub struct StartOptions {
     pub client: SocketAddr,
     /// Address to listen at for operators (HTTP).
     pub admin: SocketAddr,
+    /// Address to listen at for requests of apps; `None` if the node serves none.
+    pub http: Option<SocketAddr>,
     /// The addresses of all voters including this node, as `host:port`. The host may be a name.
     pub peers: BTreeMap<NodeId, String>,
     /// Admin addresses of a cluster to join, instead of bootstrapping one with the peers.
@@ -125,7 +127,7 @@ pub struct StartOptions {
     pub client_idle_timeout: Duration,
     /// Encryption of the log and the source of its keys.
     pub encryption: EncryptionChoice,
-    /// Certificates. With them, all three ports use TLS.
+    /// Certificates. With them, all ports use TLS.
     pub tls: Option<TlsFiles>,
     /// Credentials for the cluster to join.
     pub login: Option<Login>,
@@ -181,6 +183,9 @@ pub struct StartArgs {
     /// Address to listen at for /status, /healthz, /readyz and /metrics [default: 127.0.0.1:8091]
     #[arg(long, value_name = "IP:PORT")]
     pub admin: Option<String>,
+    /// Address at which this node serves the cluster's apps, such as 127.0.0.1:8080 [default: none]
+    #[arg(long, value_name = "IP:PORT")]
+    pub http: Option<String>,
     /// A voter's address; repeated for each node of the cluster, including this one (1 to 7)
     #[arg(long, value_name = "ID=HOST:PORT")]
     pub peer: Vec<String>,
@@ -300,7 +305,9 @@ impl StartArgs {
         }
         let client = sources.value_or("client", self.client.as_deref(), loopback(6391), ADDRESS, parse::address)?;
         let admin = sources.value_or("admin", self.admin.as_deref(), loopback(8091), ADDRESS, parse::address)?;
-        check_addresses(&[&listen, &client, &admin], insecure.value || tls.is_some())?;
+        let http = sources.value("http", self.http.as_deref(), ADDRESS, parse::address)?;
+        let addresses: Vec<_> = [&listen, &client, &admin].into_iter().chain(&http).collect();
+        check_addresses(&addresses, insecure.value || tls.is_some())?;
         let memory_limit = sources.value_or(
             "memory-limit",
             self.memory_limit.as_deref(),
@@ -327,6 +334,7 @@ impl StartArgs {
             listen: listen.value,
             client: client.value,
             admin: admin.value,
+            http: http.map(|it| it.value),
             peers,
             join,
             advertise,

@@ -31,6 +31,7 @@ use super::options::{Credentials, EncryptionChoice, EngineChoice, LogFormat, Sta
 use super::{credentials, keep_files_private};
 use crate::Port;
 use crate::admin::{self, History, KeyFingerprints, NodeInfo};
+use crate::apps::{self, Apps};
 use crate::changes::Feed;
 use crate::resp::{self, Access, RespLimits, RespMetrics};
 use amaters_cluster::durable::{DataDir, own_key_file};
@@ -62,10 +63,14 @@ const LAST_SCRAPES: Duration = Duration::from_secs(90);
 /// # Errors
 /// Why the node can't start or continue, with advice.
 pub fn run(mut options: StartOptions) -> Result<ExitCode> {
+    if options.http.is_some() {
+        apps::check_built()?;
+    }
     init_log(&options);
     let signals = StopSignals::listen()?;
     keep_files_private();
-    options.max_clients = open_files::limit_clients(options.max_clients);
+    let ports = if options.http.is_some() { 2 } else { 1 }; // each takes this number of clients
+    options.max_clients = open_files::limit_clients(options.max_clients * ports).div_ceil(ports);
     let runtime = io_runtime(io_threads()).context("can't start the threads for I/O")?;
     let ended = runtime.block_on(serve(options, signals));
     runtime.shutdown_background();
@@ -132,7 +137,9 @@ async fn serve(options: StartOptions, mut signals: StopSignals) -> Result<()> {
     let (client_port, backend) = ((ports.clients, tls.clone(), access.clone()), (node.handle(), feed.clone()));
     let mut clients = tokio::spawn(serve_clients(client_port, backend, limits, clients, open, leaving));
     let (close, closing) = watch::channel(false);
-    let (handle, port, metrics) = (node.handle(), Port::new(ports.admin, tls).with(access), registry.clone());
+    let apps = Apps::start(&options, ports.http, node.handle(), &registry)?;
+    let port = Port::new(ports.admin, tls).with(access).with_apps(apps.admin_api());
+    let (handle, metrics) = (node.handle(), registry.clone());
     let operators = tokio::spawn(async move {
         if let Err(error) = admin::serve(port, handle, feed, info, registry, is_open, closing).await {
             tracing::error!("the admin port has failed: {error}");
@@ -151,7 +158,7 @@ async fn serve(options: StartOptions, mut signals: StopSignals) -> Result<()> {
     signals.limit_stop();
     let handle = node.handle();
     tokio::select! {
-        () = drain_clients(&handle, clients) => {}
+        () = drain_clients(&handle, clients, apps) => {}
         signal = signals.next() => tracing::warn!("stopping at once, without waiting for clients: {signal}"),
     }
     let _ = close.send(true); // fails only if the receiver has ended
@@ -331,8 +338,8 @@ async fn serve_clients(
 
 /// Transfers leadership while clients are still served. The node stays connected to its peers,
 /// since replies may depend on them.
-async fn drain_clients(node: &Handle, clients: JoinHandle<Result<()>>) {
-    let ((), _) = tokio::join!(transfer_leadership(node), clients); // a panic has been logged
+async fn drain_clients(node: &Handle, clients: JoinHandle<Result<()>>, apps: Apps) {
+    let ((), _, ()) = tokio::join!(transfer_leadership(node), clients, apps.stop()); // a panic has been logged
     transfer_leadership(node).await; // it may have been elected again
 }
 

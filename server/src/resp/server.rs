@@ -91,7 +91,7 @@ pub async fn serve<B: Backend>(
     metrics: Arc<RespMetrics>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let Port { listener, tls, access } = port.into();
+    let Port { listener, tls, access, .. } = port.into();
     let server = Arc::new(Server { backend, shared: ServerState::new(feed, limits, metrics, access) });
     let (acceptor, (farewell, _)) = (TlsAcceptor::new(tls), watch::channel(None));
     let mut connections = JoinSet::new();

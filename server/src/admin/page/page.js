@@ -176,6 +176,26 @@ function showMaintenance({ id, may_order, leader, nodes }) {
   if (elsewhere) $('leader-page').href = `${location.protocol}//${elsewhere}/`;
 }
 
+function describeApp({ active, change, traffic }) {
+  return [
+    active && `version ${active.number} at ${active.settings.route}`,
+    traffic && `${formatCount(traffic.requests, 'request')} on this node`,
+    traffic && formatCount(traffic.conflicts, 'conflict'),
+    traffic && formatCount(traffic.failures, 'failure'),
+    change?.error && 'the last change was rejected',
+    change && !change.error && !change.switched && 'a version is being compiled',
+  ]
+    .filter(Boolean)
+    .join(' · ');
+}
+
+function showApps({ apps }) {
+  $('apps-section').hidden = !apps.length;
+  $('apps').replaceChildren(
+    ...apps.map((app) => create('li', {}, create('b', { textContent: app.name }), ` ${describeApp(app)}`)),
+  );
+}
+
 function show(cluster) {
   document.body.classList.remove('stale');
   const { mood, headline, detail } = cluster.verdict;
@@ -251,6 +271,8 @@ for (;;) {
   try {
     const cluster = await get('cluster');
     show(cluster);
+    // Without a majority there is no answer, and the last list stays.
+    get('apps').then(showApps, () => {});
     await updateCharts(cluster.now, get);
   } catch (error) {
     showUnreachable(error.name === 'TypeError' ? 'No connection' : error.message);

@@ -23,6 +23,7 @@ impl StartOptions {
             ("listen", self.listen.to_string()),
             ("client", self.client.to_string()),
             ("admin", self.admin.to_string()),
+            ("http", self.http.map(|it| it.to_string()).unwrap_or_default()),
             ("peer", peers.join(",")),
             ("join", self.join.join(",")),
             ("advertise", self.advertise.clone()),

@@ -8,11 +8,12 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use crate::cli::options::StartOptions;
 
-/// A node's three ports.
+/// A node's ports.
 pub(super) struct NodePorts {
     pub(super) peers: TcpListener,
     pub(super) clients: ReservedPort,
     pub(super) admin: TcpListener,
+    pub(super) http: Option<TcpListener>,
 }
 
 impl NodePorts {
@@ -21,6 +22,10 @@ impl NodePorts {
             peers: bind("listen", options.listen).await?,
             clients: ReservedPort::reserve(options.client)?,
             admin: bind("admin", options.admin).await?,
+            http: match options.http {
+                Some(address) => Some(bind("http", address).await?),
+                None => None,
+            },
         })
     }
 }

@@ -16,6 +16,7 @@ fn every_option_can_be_set_in_the_file() {
             listen = "0.0.0.0:7102"
             client = "[::1]:6392"
             admin = "127.0.0.1:8092"
+            http = "127.0.0.1:8080"
             key-file = "/etc/ukehi/log.keys"
             cluster = "blue.1"
             insecure = true
@@ -48,6 +49,7 @@ fn every_option_can_be_set_in_the_file() {
     assert_eq!(options.id, NodeId(2));
     assert_eq!(options.listen.to_string(), "0.0.0.0:7102");
     assert_eq!(options.client.to_string(), "[::1]:6392");
+    assert_eq!(options.http.map(|it| it.port()), Some(8080));
     assert_eq!(options.cluster, "blue.1");
     assert_eq!(options.encryption, EncryptionChoice::Keys(KeyOrigin::File("/etc/ukehi/log.keys".into())));
     assert_eq!(options.peers.values().collect::<Vec<_>>(), ["node-1.example:7101", "10.0.0.2:7102", "[fd00::3]:7103"]);
@@ -75,7 +77,7 @@ fn every_option_can_be_set_in_the_file() {
 #[test]
 fn every_flag_is_a_key_of_the_file() {
     let said = resolve("", "", "nonsense = 1").expect_err("unknown");
-    let known = "id, data-dir, listen, client, admin, peers, join, advertise, key-file, key-env, key-command, \
+    let known = "id, data-dir, listen, client, admin, http, peers, join, advertise, key-file, key-env, key-command, \
                  key-credential, no-encryption, ca, cert, key, user, password-file, cluster, insecure, log-format, \
                  log-level, election-timeout-min, election-timeout-max, heartbeat-interval, lease-reads, \
                  max-clock-drift, disk-stall-timeout, failure-threshold, failure-pause, failure-min-deviation, \
