@@ -45,6 +45,26 @@ struct Session {
     used: Instant,
 }
 
+/// A session in use. It becomes idle when this is dropped, also if its caller has given up: the next
+/// command acknowledges this one, which can't be applied after that.
+struct BusySession<'a> {
+    stamp: SessionStamp,
+    /// `None` once the session has expired.
+    idle: Option<&'a Mutex<Vec<Session>>>,
+}
+
+impl Drop for BusySession<'_> {
+    fn drop(&mut self) {
+        if let Some(idle) = self.idle {
+            lock(idle).push(Session {
+                id: self.stamp.session,
+                sequence: self.stamp.sequence + 1,
+                used: Instant::now(),
+            });
+        }
+    }
+}
+
 /// Why a query or command has no result.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ClusterError {
@@ -103,17 +123,15 @@ impl Cluster {
         let deadline = Instant::now() + PATIENCE;
         let (mut session, mut is_uncertain) = (self.session(deadline).await?, false);
         loop {
-            let stamp =
-                SessionStamp { session: session.id, sequence: session.sequence, acknowledged: session.sequence };
-            let error = match self.node.propose_in_session(stamp, vec![command.clone()]).await.pop() {
-                Some(Ok(outcome)) => {
-                    lock(&self.idle).push(Session { sequence: session.sequence + 1, used: Instant::now(), ..session });
-                    return Ok(outcome.result);
-                }
+            let error = match self.node.propose_in_session(session.stamp, vec![command.clone()]).await.pop() {
+                Some(Ok(outcome)) => return Ok(outcome.result),
                 Some(Err(error)) => error,
                 None => RaftError::ResponseDropped,
             };
             is_uncertain |= !is_refusal(&error);
+            if matches!(error, RaftError::SessionExpired) {
+                session.idle = None;
+            }
             let has_time = Instant::now() < deadline;
             match error {
                 RaftError::SessionExpired if has_time && !is_uncertain => session = self.session(deadline).await?,
@@ -125,17 +143,23 @@ impl Cluster {
     }
 
     /// An idle session, or a new one.
-    async fn session(&self, deadline: Instant) -> Result<Session, ClusterError> {
+    async fn session(&self, deadline: Instant) -> Result<BusySession<'_>, ClusterError> {
+        let busy = |session, sequence| BusySession {
+            stamp: SessionStamp { session, sequence, acknowledged: sequence },
+            idle: Some(&self.idle),
+        };
         {
             let mut idle = lock(&self.idle);
             match idle.pop() {
-                Some(session) if session.used.elapsed() < SESSION_IDLE => return Ok(session),
+                Some(session) if session.used.elapsed() < SESSION_IDLE => {
+                    return Ok(busy(session.id, session.sequence));
+                }
                 _ => idle.clear(), // the others are older
             }
         }
         loop {
             match self.node.change_session(SessionChange::Open { timeout_ms: SESSION_TIMEOUT_MS }).await {
-                Ok(id) => return Ok(Session { id, sequence: 1, used: Instant::now() }),
+                Ok(id) => return Ok(busy(id, 1)),
                 Err(error) if may_pass(&error) && Instant::now() < deadline => sleep(PAUSE).await,
                 Err(error) => return Err(error.into()),
             }

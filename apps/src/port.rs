@@ -38,6 +38,10 @@ const STREAMS: u32 = 128;
 /// Time for requests to complete when the node stops.
 const DRAIN: Duration = Duration::from_secs(5);
 
+/// Maximum number of connections that are being closed for new ones. Each still takes a file
+/// descriptor, and the node must not run out of them.
+const CLOSING: usize = 128;
+
 /// Pause after a failed accept, mostly for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,7 +60,7 @@ impl Port {
         loop {
             tokio::select! {
                 () = &mut stopped => break,
-                accepted = listener.accept() => match accepted {
+                accepted = listener.accept(), if connections.len() < max_connections + CLOSING => match accepted {
                     Ok((stream, _)) => drop(connections.spawn(port.clone().connect(stream, limit.enter()))),
                     Err(error) => {
                         tracing::warn!(%error, "can't accept connections for apps: check the limit of open files");
@@ -77,10 +81,14 @@ impl Port {
         let _ = self.stopping.clone().wait_for(|stopping| *stopping).await; // an error has the same meaning
     }
 
-    async fn connect(self: Arc<Self>, stream: TcpStream, slot: ConnectionSlot) {
+    async fn connect(self: Arc<Self>, stream: TcpStream, mut slot: ConnectionSlot) {
         let _ = stream.set_nodelay(true); // if this fails, the connection has ended
         let Some(tls) = &self.tls else { return self.converse(stream, Scheme::HTTP, slot).await };
-        match timeout(HANDSHAKE, tls.accept(stream)).await {
+        let handshake = tokio::select! {
+            handshake = timeout(HANDSHAKE, tls.accept(stream)) => handshake,
+            () = slot.evicted() => return,
+        };
+        match handshake {
             Ok(Ok(stream)) => self.converse(stream, Scheme::HTTPS, slot).await,
             Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake for apps failed"),
             Err(_) => tracing::debug!("a TLS handshake for apps was too slow"),

@@ -10,6 +10,10 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use wasmtime_wasi_http::{Error, WasiBody};
 
+/// Maximum size of a frame. The server asks for the next one when the client has read most of the
+/// last, so a slow download counts as progress.
+const FRAME_BYTES: usize = 64 << 10;
+
 /// The activity of a connection.
 #[derive(Clone, Default)]
 pub(super) struct Activity(Arc<Counters>);
@@ -28,6 +32,8 @@ pub(super) struct Busy(Activity);
 /// A response's body, which counts as busy while its next frame is not ready.
 pub(super) struct WatchedBody {
     body: WasiBody,
+    /// The rest of a long frame.
+    rest: Bytes,
     activity: Activity,
     busy: Option<Busy>,
 }
@@ -52,7 +58,7 @@ impl Activity {
 
 impl Busy {
     pub(super) fn until_sent(self, body: WasiBody) -> WatchedBody {
-        WatchedBody { body, activity: self.0.clone(), busy: None }
+        WatchedBody { body, rest: Bytes::new(), activity: self.0.clone(), busy: None }
     }
 }
 
@@ -69,16 +75,26 @@ impl Body for WatchedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let busy = self.activity.busy();
-        let frame = Pin::new(&mut self.body).poll_frame(context);
+        let mut frame = if self.rest.is_empty() {
+            Pin::new(&mut self.body).poll_frame(context)
+        } else {
+            Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.rest)))))
+        };
+        if let Poll::Ready(Some(Ok(frame))) = &mut frame
+            && let Some(data) = frame.data_mut().filter(|data| data.len() > FRAME_BYTES)
+        {
+            self.rest = data.split_off(FRAME_BYTES);
+        }
         self.busy = frame.is_pending().then_some(busy);
         frame
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.rest.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        let rest = self.rest.len() as u64;
+        self.body.size_hint().exact().map_or_else(SizeHint::new, |bytes| SizeHint::with_exact(bytes + rest))
     }
 }

@@ -14,6 +14,8 @@ const ends = new Map();
 let latest;
 /** The counters of the nodes at the last poll. */
 let counters;
+/** Whether the program was built with apps. */
+let hasApps = true;
 
 /** Creates an element with properties and children. */
 function create(name, properties = {}, ...inside) {
@@ -196,6 +198,18 @@ function showApps({ apps }) {
   );
 }
 
+/** Without a majority there is no answer, and the last list stays. */
+async function updateApps() {
+  if (!hasApps) return;
+  try {
+    const answer = await fetch('apps', { signal: AbortSignal.timeout(TIMEOUT) });
+    hasApps = answer.status !== 501;
+    if (answer.ok) showApps(await answer.json());
+  } catch {
+    // The headline says so if the node does not answer.
+  }
+}
+
 function show(cluster) {
   document.body.classList.remove('stale');
   const { mood, headline, detail } = cluster.verdict;
@@ -271,8 +285,7 @@ for (;;) {
   try {
     const cluster = await get('cluster');
     show(cluster);
-    // Without a majority there is no answer, and the last list stays.
-    get('apps').then(showApps, () => {});
+    updateApps();
     await updateCharts(cluster.now, get);
   } catch (error) {
     showUnreachable(error.name === 'TypeError' ? 'No connection' : error.message);
