@@ -1,0 +1,115 @@
+//! Routes, streams, protocols, logs, and the end of a node.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+
+use amaters_cluster_host_tests::certificates::Certificates;
+use amaters_cluster_host_tests::process::{PATIENCE, Processes, said, wait_until};
+use rustix::process::Signal;
+
+use crate::cluster::{AppCluster, Client, text};
+
+/// The output of curl with the version of HTTP after it; `None` without a curl that has HTTP/2.
+fn curl(arguments: &[&str]) -> Option<String> {
+    let version = Command::new("curl").arg("--version").output();
+    if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("HTTP2")) {
+        println!("skipped: HTTP/2, which needs curl");
+        return None;
+    }
+    let flags = ["-sS", "--noproxy", "*", "--max-time", "60", "--write-out", " %{http_version}"];
+    Some(said(Command::new("curl").args(flags).args(arguments)).1)
+}
+
+#[test]
+fn the_longest_route_gets_the_request() {
+    let cluster = AppCluster::start(1);
+    for (name, route) in [("root", "/"), ("shop", "/shop"), ("cart", "/shop/cart")] {
+        cluster.deploy(name, &["--route", route, "--config", &format!("name={name}")]);
+    }
+    let client = cluster.client(1);
+    for (path, name) in
+        [("", "root"), ("/shop", "shop"), ("/shops", "root"), ("/shop/a", "shop"), ("/shop/cart", "cart")]
+    {
+        assert_eq!(client.ask(&format!("{path}/config?name")), name, "{path}");
+    }
+    assert_eq!(client.ask("/shop/a/target?b=c"), "/shop/a/target?b=c");
+}
+
+#[test]
+fn one_port_speaks_all_versions_of_http() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &[]);
+    let mut connection = TcpStream::connect(cluster.port(1)).expect("it listens");
+    connection.set_read_timeout(Some(PATIENCE)).expect("it can be set");
+    let requests = "GET /shop/increment?n HTTP/1.1\r\nhost: a\r\n\r\nHEAD /shop HTTP/1.1\r\nhost: a\r\n\r\n\
+                    GET /shop/increment?n HTTP/1.0\r\n\r\n";
+    connection.write_all(requests.as_bytes()).expect("it reads");
+    let mut answers = String::new();
+    connection.read_to_string(&mut answers).expect("it answers, and closes the connection");
+    assert_eq!(answers.matches(" 200 OK").count(), 3, "{answers}");
+    assert!(answers.ends_with("\r\n\r\n2") && !answers.contains("hello"), "{answers}");
+    let answer = curl(&["--http2-prior-knowledge", &format!("http://{}/shop/increment?n", cluster.port(1))]);
+    answer.inspect(|answer| assert_eq!(answer, "3 2"));
+}
+
+#[test]
+fn with_certificates_the_port_uses_tls() {
+    let mut nodes = Processes::prepare(1, &[]);
+    nodes.secure(Certificates::create(&nodes.directory().join("certs"), "ukehi", [1], 365));
+    let mut cluster = AppCluster::start_prepared(nodes);
+    let certificates = cluster.nodes.certificates().clone();
+    cluster.credentials = certificates.flags("operator");
+    cluster.deploy("shop", &[]);
+    let client = Client { agent: certificates.agent(PATIENCE), origin: format!("https://{}", cluster.port(1)) };
+    assert_eq!(client.ask("/shop/increment?n"), "1");
+    assert!(cluster.client(1).try_post("/shop", "").is_err());
+    let answer = curl(&["--cacert", text(&certificates.files("operator").ca), &format!("{}/shop", client.origin)]);
+    answer.inspect(|answer| assert_eq!(answer, "hello 2"));
+}
+
+#[test]
+fn with_single_operations_a_response_streams_and_writes_stay() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("live", &["--single-operations", "--timeout", "60s"]);
+    let client = cluster.client(1);
+    for (key, ending) in [("a", Some(" second")), ("b&trap", None)] {
+        let response = client.agent.get(format!("{}/live/stream?{key}", client.origin)).call().expect("it has a head");
+        let (mut body, mut first, mut rest) = (response.into_body().into_reader(), [0; 5], String::new());
+        body.read_exact(&mut first).expect("a part arrives while the app waits");
+        client.ask(&format!("/live/increment?{}", &key[..1]));
+        assert_eq!(body.read_to_string(&mut rest).ok().map(|_| rest.as_str()), ending);
+    }
+    client.fails("/live/write-and-trap?kept", 500, "trap");
+    assert_eq!(cluster.value(1, "live:kept").as_deref(), Some("written"));
+}
+
+#[test]
+fn a_node_that_stops_completes_its_requests() {
+    let mut cluster = AppCluster::start(3);
+    cluster.deploy("live", &["--single-operations", "--timeout", "60s"]);
+    let follower = cluster.nodes.leader() % 3 + 1;
+    let client = cluster.client(follower);
+    let mut response = client.agent.get(format!("{}/live/stream?go", client.origin)).call().expect("it has a head");
+    cluster.nodes.signal(follower, Signal::TERM);
+    wait_until("the port is closed", || TcpStream::connect(cluster.port(follower)).err());
+    cluster.redis::<()>(follower % 3 + 1, &["SET", "live:go", ""]);
+    assert_eq!(response.body_mut().read_to_string().expect("it ends well"), "first second");
+    assert!(cluster.nodes.ended(follower).success());
+}
+
+#[test]
+fn logs_are_followed_as_plain_text() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &[]);
+    cluster.client(1).ask("/shop/print?before");
+    let mut follower = cluster.command(&["logs", "shop"]).stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut lines = BufReader::new(follower.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
+    let first = lines.next().unwrap_or_default();
+    cluster.client(1).ask("/shop/print?after");
+    let second = lines.next().unwrap_or_default();
+    follower.kill().and_then(|()| follower.wait()).expect("it ends");
+    assert!(first.ends_with(r"node 1 [stdout] before \u{1b}[2J"), "{first}");
+    assert!(second.contains("after"), "{second}");
+    assert!(cluster.nodes.log(1).lines().any(|line| line.contains("before") && line.contains("app=\"shop\"")));
+}
