@@ -112,6 +112,16 @@ impl Toolchain {
         Ok(target_dir.join(TARGET).join("page").join("ukehi_play.wasm"))
     }
 
+    /// Compiles a package that is an app, like [`Self::compile_core`].
+    ///
+    /// # Errors
+    /// As [`Self::compile_core`].
+    #[allow(dead_code, reason = "of those that include this file, only xtask builds apps")]
+    pub(crate) fn compile_app(&self, workspace: &Path, target_dir: &Path, package: &str) -> Result<PathBuf, String> {
+        self.compile(workspace, target_dir, &["--quiet", "--package", package, "--profile", "component", "--lib"], "")?;
+        Ok(target_dir.join(TARGET).join("component").join(package.replace('-', "_")).with_extension("wasm"))
+    }
+
     /// Compiles an example of the core, like [`Self::compile_core`], but with WebAssembly's vector
     /// instructions.
     ///

@@ -1,6 +1,7 @@
 //! `cargo xtask lint`: formats, lints, types, spelling and known vulnerabilities, for all
 //! languages.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -8,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum;
 
 use crate::steps::StepTimes;
-use crate::{cargo, js, python, workspace};
+use crate::{apps, cargo, js, python, target_dir, workspace};
 
 /// A group of checks that are selected together.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -34,7 +35,7 @@ const SHELL_SCRIPTS: [&str; 4] =
     [".ci/run", "server/package/debian/postinst", "server/package/debian/postrm", "server/package/debian/prerm"];
 
 /// Folders with an npm lock file.
-const NPM_PROJECTS: [&str; 2] = ["js", "play"];
+const NPM_PROJECTS: [&str; 3] = ["js", "play", "examples/apps/shop"];
 
 /// Runs the selected checks, or all if none is selected. A failure does not stop the others.
 pub(crate) fn lint(selected: &[Check], fix: bool) -> Result<()> {
@@ -86,6 +87,7 @@ fn javascript(fix: bool) -> Result<()> {
     }
     let package = js::install_dependencies()?;
     let program = |name: &str| Command::new(package.join("node_modules/.bin").join(name));
+    let shop = apps::examples().join("shop");
     all([
         program("biome").args(["check", "--error-on-warnings"]).args(fix.then_some("--write")).current_dir(workspace()),
         // Generates the types of the component's interfaces, which tsc needs.
@@ -93,6 +95,11 @@ fn javascript(fix: bool) -> Result<()> {
         program("tsc").arg("--noEmit").current_dir(&package),
         program("tsc").args(["--project", "play/page"]).current_dir(workspace()),
         program("tsc").args(["--project", "server/src/admin/page"]).current_dir(workspace()),
+        // The same for the example of an app.
+        program("jco")
+            .args(["guest-types", "../wit", "--world-name=state", "--out-dir=types", "--quiet"])
+            .current_dir(&shop),
+        program("tsc").current_dir(&shop),
     ])
 }
 
@@ -104,6 +111,23 @@ fn python(fix: bool) -> Result<()> {
         ruff().arg("check").args(fix.then_some("--fix")).current_dir(workspace()),
         Command::new(tools.join("mypy")).current_dir(workspace()),
     ])
+    .and(types_of_python_app(&tools))
+}
+
+/// Checks the example of an app against the bindings that its tool generates.
+fn types_of_python_app(tools: &Path) -> Result<()> {
+    let mut componentize = match apps::componentize_py() {
+        Ok(command) => command,
+        Err(reason) => {
+            println!("skipped: types of the app in Python: {reason:#}");
+            return Ok(());
+        }
+    };
+    let bindings = target_dir()?.join("apps-bindings");
+    let _ = fs::remove_dir_all(&bindings); // the tool replaces no files
+    let mut mypy = Command::new(tools.join("mypy"));
+    mypy.args(["--follow-imports=silent", "examples/apps/links"]).env("MYPYPATH", &bindings);
+    all([componentize.arg("bindings").arg(&bindings), mypy.current_dir(workspace())])
 }
 
 fn shell(_: bool) -> Result<()> {

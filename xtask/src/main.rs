@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode, exit};
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
+mod apps;
 mod conformance;
 mod container;
 mod dist;
@@ -37,6 +38,12 @@ enum Task {
     /// Builds the node's component as the version before this one, for tests of upgrades
     #[command(hide = true)]
     EarlierComponent,
+    /// Makes a component of a module
+    #[command(hide = true)]
+    Encode { module: PathBuf, component: PathBuf },
+    /// Builds the examples of apps in target/apps: counter.wasm, shop.wasm, which needs Node.js, and
+    /// links.wasm, which needs Python
+    Apps,
     /// Packages the crates in target/package, including the component
     Package {
         /// Also runs a program that uses the library from this checkout's git URL
@@ -153,6 +160,8 @@ fn run_task(task: Task) -> Result<()> {
         Task::Setup => Ok(()),
         Task::Component => package::component(),
         Task::EarlierComponent => package::earlier_component(),
+        Task::Encode { module, component } => package::encode(&module, &component),
+        Task::Apps => apps::build(),
         Task::Package { test } => {
             package::package()?;
             if test { git_dependency::test() } else { Ok(()) }

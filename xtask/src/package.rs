@@ -12,10 +12,11 @@ use crate::{cargo_in, target_dir, workspace};
 const PUBLISHED_HOST: &str = "ukehi-raft";
 
 /// The published crates, in the order of their dependencies.
-const CRATES: [&str; 4] = ["amaters-cluster-core", "ukehi-kv", PUBLISHED_HOST, "ukehi"];
+const CRATES: [&str; 7] =
+    ["amaters-cluster-core", "ukehi-kv", PUBLISHED_HOST, "ukehi-keyvalue", "ukehi-apps", "ukehi-witness", "ukehi"];
 
 /// The folders of these crates.
-const FOLDERS: [&str; 4] = ["core", "kv", "host", "server"];
+const FOLDERS: [&str; 7] = ["core", "kv", "host", "keyvalue", "apps", "witness", "server"];
 
 /// The files of the components in the target folder: the node, and the key-value map.
 pub(crate) const COMPONENTS: [&str; 2] = ["ukehi-raft.wasm", "ukehi-kv.wasm"];
@@ -45,7 +46,7 @@ pub(crate) fn earlier_component() -> Result<()> {
 
 /// Makes a component of a module.
 #[cfg(feature = "encoder")]
-fn encode(module: &Path, file: &Path) -> Result<()> {
+pub(crate) fn encode(module: &Path, file: &Path) -> Result<()> {
     let encoder = wit_component::ComponentEncoder::default().module(&fs::read(module)?)?;
     let component = encoder.validate(true).encode()?;
     fs::write(file, &component).with_context(|| format!("{} can't be written", file.display()))?;
@@ -56,18 +57,24 @@ fn encode(module: &Path, file: &Path) -> Result<()> {
 /// Runs xtask again with the feature `encoder`, which this command needs.
 #[cfg(not(feature = "encoder"))]
 pub(crate) fn component() -> Result<()> {
-    with_encoder("component")
+    with_encoder(&["component".as_ref()])
 }
 
 /// As [`component`].
 #[cfg(not(feature = "encoder"))]
 pub(crate) fn earlier_component() -> Result<()> {
-    with_encoder("earlier-component")
+    with_encoder(&["earlier-component".as_ref()])
+}
+
+/// As [`component`].
+#[cfg(not(feature = "encoder"))]
+pub(crate) fn encode(module: &Path, file: &Path) -> Result<()> {
+    with_encoder(&["encode".as_ref(), module.as_ref(), file.as_ref()])
 }
 
 #[cfg(not(feature = "encoder"))]
-fn with_encoder(task: &str) -> Result<()> {
-    crate::run(crate::cargo("run").args(["--quiet", "--package", "xtask", "--features", "encoder", "--", task]))
+fn with_encoder(task: &[&std::ffi::OsStr]) -> Result<()> {
+    crate::run(crate::cargo("run").args(["--quiet", "--package", "xtask", "--features", "encoder", "--"]).args(task))
 }
 
 /// Packages the crates, from a copy of the workspace. The package of the host has another name there
@@ -108,6 +115,8 @@ fn published_manifest(manifest: &str) -> String {
         lines.push(match line {
             _ if line.starts_with("members = ") => members.clone(),
             _ if line.starts_with("exclude = ") => String::new(),
+            // Tests that need it are not in the packages.
+            _ if line.starts_with("amaters-cluster-host-tests = ") => String::new(),
             "name = \"amaters-cluster\"" => format!("name = \"{PUBLISHED_HOST}\""),
             _ => {
                 line.replace("amaters-cluster = { ", &format!("amaters-cluster = {{ package = \"{PUBLISHED_HOST}\", "))
