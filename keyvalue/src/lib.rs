@@ -3,7 +3,8 @@
 //! [`add_to_linker_async`] and [`add_to_linker_sync`] add `store`, `atomics` and `batch` of
 //! `wasi:keyvalue@0.2.0-draft2` and `@0.2.0-draft` to a linker. The data of each wasmtime store
 //! has a [`WasiKeyValueCtx`], which names a [`Backend`] and the [`Buckets`] that the component may
-//! open.
+//! open. The data is in a node in the same process ([`NodeBackend`]) or, with the feature `remote`, in
+//! a cluster that runs elsewhere (`RemoteBackend`).
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -47,6 +48,8 @@ pub mod limits;
 mod node;
 mod numbered_pages;
 mod operations;
+#[cfg(feature = "remote")]
+mod remote;
 
 use wasmtime::component::Linker;
 
@@ -57,6 +60,8 @@ pub use buckets::Buckets;
 pub use context::{WasiKeyValueCtx, WasiKeyValueCtxView, WasiKeyValueView};
 pub use error::{Error, Result};
 pub use node::{NodeBackend, Scan};
+#[cfg(feature = "remote")]
+pub use remote::{RemoteBackend, RemoteOptions, SetupError};
 
 /// Adds `wasi:keyvalue` to a linker whose components are called asynchronously.
 ///

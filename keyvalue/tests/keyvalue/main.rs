@@ -1,0 +1,8 @@
+//! A real component calls `wasi:keyvalue`, with its data in a node of this process or in a cluster
+//! of other processes. `cargo xtask apps` builds the components.
+
+mod contract;
+mod guest;
+mod node;
+mod own_host;
+mod remote;
