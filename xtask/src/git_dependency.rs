@@ -1,4 +1,4 @@
-//! Builds a program with the library from a git URL, in an empty project outside of this checkout.
+//! Builds a program with the libraries from a git URL, in an empty project outside of this checkout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,17 +8,46 @@ use std::{env, fs};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::{package, target_dir, workspace};
+use crate::{apps, package, target_dir, workspace};
 
-/// The program of the README, with a type that one of the library's functions takes.
+/// The program of the README, with a type that one of the library's functions takes, and a
+/// wasmtime host as in docs/keyvalue.md.
 const PROGRAM: &str = r#"
+use std::sync::Arc;
+
 use amaters_cluster::{GroupId, LogName, RaftNode};
+use ukehi_keyvalue::{Buckets, NodeBackend, WasiKeyValueCtx, WasiKeyValueCtxView, WasiKeyValueView};
+use wasmtime::component::{Component, Linker, ResourceTable};
+use wasmtime::{Engine, Store};
+
+struct State {
+    keyvalue: WasiKeyValueCtx,
+    table: ResourceTable,
+}
+
+impl WasiKeyValueView for State {
+    fn keyvalue(&mut self) -> WasiKeyValueCtxView<'_> {
+        WasiKeyValueCtxView { ctx: &mut self.keyvalue, table: &mut self.table }
+    }
+}
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     LogName::new("dev", GroupId(0))?;
     let node = RaftNode::open("data")?;
     node.propose("SET motto durable")?;
     assert_eq!(node.query("GET motto")?, "durable");
+
+    let engine = Engine::default();
+    let mut linker = Linker::new(&engine);
+    ukehi_keyvalue::add_to_linker_sync(&mut linker)?;
+    let backend = Arc::new(NodeBackend::new(node.handle()));
+    let keyvalue = WasiKeyValueCtx::new(backend, Buckets::new().allow("default", "shop:"));
+    let mut store = Store::new(&engine, State { keyvalue, table: ResourceTable::new() });
+    let probe = Component::from_file(&engine, std::env::var("PROBE")?)?;
+    let instance = linker.instantiate(&mut store, &probe)?;
+    let run = instance.get_typed_func::<(&str, &[&str]), (Result<Vec<String>, String>,)>(&mut store, "run")?;
+    run.call(&mut store, ("default", &["set", "stock", "7"]))?.0?;
+    assert_eq!(node.query("GET shop:stock")?, "7");
     println!("durable");
     Ok(())
 }
@@ -59,6 +88,7 @@ fn run_program(checkout: &Path, folder: &Path) -> Result<()> {
     output_of(cargo(folder, "new").args(["--quiet", "--vcs", "none", "program"]))?;
     let url = format!("file://{}", checkout.display());
     output_of(cargo(&project, "add").args(["--quiet", "--git", &url, "ukehi-raft"]))?;
+    output_of(cargo(&project, "add").args(["--quiet", "--git", &url, "ukehi-keyvalue"]))?;
     let manifest = fs::read_to_string(project.join("Cargo.toml"))?;
     ensure!(manifest.contains("ukehi-raft = { git = ") && !manifest.contains("path ="), "the manifest is {manifest}");
 
@@ -67,7 +97,7 @@ fn run_program(checkout: &Path, folder: &Path) -> Result<()> {
     fs::copy(checkout.join("Cargo.lock"), project.join("Cargo.lock"))?; // the same versions
     let target = target_dir()?;
     let mut program = cargo(&project, "run");
-    program.args(["--quiet", "--release", "--target-dir"]).arg(&target);
+    program.args(["--quiet", "--release", "--target-dir"]).arg(&target).env("PROBE", apps::rust(apps::PROBE)?);
     let output = output_of(program.env("UKEHI_COMPONENT", target.join(package::COMPONENTS[0])))?;
     ensure!(output == "durable\n", "the program printed {output:?}");
     Ok(())
@@ -79,7 +109,8 @@ fn same_features(checkout: &Path) -> Result<String> {
     let metadata = output_of(cargo(checkout, "metadata").args(["--no-deps", "--format-version=1"]))?;
     let metadata: Value = serde_json::from_str(&metadata)?;
     let members = metadata["packages"].as_array().context("a workspace has members")?;
-    let products = members.iter().filter(|member| member["name"] != "amaters-cluster-tests");
+    let is_built_apart = |name: &Value| name == "amaters-cluster-tests" || apps::RUST.iter().any(|app| name == app);
+    let products = members.iter().filter(|member| !is_built_apart(&member["name"]));
     // By name and major version: the target, whether the default features are on, and the others.
     let mut crates = BTreeMap::<(&str, String), (Option<&str>, bool, BTreeSet<&str>)>::new();
     for dependency in products.filter_map(|member| member["dependencies"].as_array()).flatten() {
@@ -99,15 +130,17 @@ fn same_features(checkout: &Path) -> Result<String> {
     for (number, ((name, version), (target, default, features))) in crates.iter().enumerate() {
         let features: Vec<_> = features.iter().collect();
         let table = target.map_or("dependencies".to_owned(), |target| format!("target.'{target}'.dependencies"));
+        // Some crates come in two versions. The program names only this one.
+        let key = if *name == "wasmtime" { (*name).to_owned() } else { format!("d{number}") };
         lines += &format!(
-            "\n[{table}.d{number}]\npackage = {name:?}\nversion = {version:?}\ndefault-features = {default}\n\
+            "\n[{table}.{key}]\npackage = {name:?}\nversion = {version:?}\ndefault-features = {default}\n\
              features = {features:?}\n"
         );
     }
     let workspace = fs::read_to_string(checkout.join("Cargo.toml"))?;
     let profiles = workspace.find("[profile.release]").context("the workspace has profiles")?;
     // The library itself is built for this test alone.
-    let unoptimized = ["amaters-cluster", "amaters-cluster-core", "ukehi-kv"]
+    let unoptimized = ["amaters-cluster", "amaters-cluster-core", "ukehi-keyvalue", "ukehi-kv"]
         .map(|name| format!("\n[profile.release.package.{name}]\nopt-level = 0\n"));
     Ok(lines + "\n" + &workspace[profiles..] + &unoptimized.concat())
 }
