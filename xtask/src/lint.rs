@@ -65,16 +65,24 @@ pub(crate) fn lint(selected: &[Check], fix: bool) -> Result<()> {
 
 fn rust(fix: bool) -> Result<()> {
     let deny_warnings = ["--", "-D", "warnings"];
+    // Their bindings would change the features of dependencies that the tests share.
+    let components = |flag| apps::RUST.into_iter().flat_map(move |package| [flag, package]);
     all([
         cargo("fmt").arg("--all").args((!fix).then_some("--check")),
-        cargo("clippy").args(["--release", "--workspace", "--all-targets"]).args(FEATURES).args(deny_warnings),
-        // The component's exports, which no other target compiles natively, and the core without
-        // the deliberate bugs of its tests.
         cargo("clippy")
-            .args(["--release", "--package", "amaters-cluster-core", "--features", "component"])
+            .args(["--release", "--workspace", "--all-targets"])
+            .args(components("--exclude"))
+            .args(FEATURES)
+            .args(deny_warnings),
+        // The component's exports, which no other target compiles natively, the core without the
+        // deliberate bugs of its tests, and the other components.
+        cargo("clippy")
+            .args(["--release", "--package", "amaters-cluster-core", "--features", "amaters-cluster-core/component"])
+            .args(components("--package"))
             .args(deny_warnings),
         cargo("doc")
             .args(["--release", "--workspace", "--no-deps", "--document-private-items"])
+            .args(components("--exclude"))
             .args(FEATURES)
             .env("RUSTDOCFLAGS", "-D warnings"),
     ])

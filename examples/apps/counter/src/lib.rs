@@ -5,7 +5,8 @@ wit_bindgen::generate!({ path: "../wit", world: "app", generate_all });
 use wasi::http::types::{Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam};
 use wasi::keyvalue::{atomics, store};
 
-struct Counter;
+pub struct Counter;
+#[cfg(target_family = "wasm")] // native linkers refuse the export's name
 export!(Counter);
 
 impl exports::wasi::http::incoming_handler::Guest for Counter {
