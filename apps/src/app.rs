@@ -7,13 +7,14 @@ use std::sync::atomic::AtomicBool;
 use amaters_cluster::node::Consistency;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use ukehi_keyvalue::{Buckets, NodeBackend};
+use ukehi_keyvalue::Buckets;
 
 use crate::catalog::record::Version;
 use crate::catalog::{active_key, chunk_key};
 use crate::cluster::Cluster;
 use crate::logs::Output;
 use crate::metrics::{Monitor, Monitors};
+use crate::reads::Reads;
 use crate::sandbox::memory::MemoryBudget;
 use crate::sandbox::outgoing::Outgoing;
 use crate::sandbox::{Compiled, Instance, Sandbox};
@@ -25,7 +26,6 @@ use crate::{Settings, sha256};
 pub(crate) struct Services {
     pub(crate) node_id: u64,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) single_operations: Arc<NodeBackend>,
     pub(crate) sandbox: Sandbox,
     pub(crate) turns: Turns,
     pub(crate) monitors: Arc<Monitors>,
@@ -38,6 +38,7 @@ pub(crate) struct App {
     /// The key and the value that show that this version is the active one.
     pub(crate) active_mark: Arc<(String, String)>,
     pub(crate) buckets: Buckets,
+    pub(crate) reads: Arc<Reads>,
     /// Configuration and secrets.
     pub(crate) config: Arc<BTreeMap<String, String>>,
     pub(crate) outgoing: Option<Arc<Outgoing>>,
@@ -68,6 +69,7 @@ impl App {
             component,
             active_mark: Arc::new((active_key(name), version.id.to_string())),
             buckets: settings.allowed_buckets(name),
+            reads: Arc::new(Reads::new(services.cluster.clone())),
             config: Arc::new(settings.config.clone().into_iter().chain(settings.secrets.clone()).collect()),
             outgoing: Outgoing::new(settings.allowed_hosts()?)?.map(Arc::new),
             monitor: services.monitors.of(name),

@@ -18,11 +18,13 @@ mod follower;
 mod logs;
 mod metrics;
 mod port;
+mod reads;
 mod request;
 mod routes;
 mod sandbox;
 mod server;
 mod settings;
+mod single_operations;
 mod transaction;
 
 pub use catalog::deployments::{CHUNK_BYTES, Deployment, Deployments, Error, MAX_COMPONENT_BYTES, sha256};

@@ -9,7 +9,6 @@ use prometheus::Registry;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use ukehi_keyvalue::NodeBackend;
 
 use crate::app::Services;
 use crate::cluster::Cluster;
@@ -60,11 +59,10 @@ impl AppServer {
     /// has the metrics already.
     pub fn start(node: Handle, options: ServerOptions, registry: &Registry) -> io::Result<Self> {
         let ServerOptions { id, listener, tls, max_connections } = options;
-        let cluster = Arc::new(Cluster::new(node.clone()));
+        let cluster = Arc::new(Cluster::new(node));
         let monitors = Arc::new(Monitors::register(registry).map_err(io::Error::other)?);
         let services = Arc::new(Services {
             node_id: id.0,
-            single_operations: Arc::new(NodeBackend::new(node)),
             sandbox: Sandbox::new().map_err(io::Error::other)?,
             turns: Turns::new(cluster.clone(), id.0),
             monitors: monitors.clone(),

@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use crate::app::{App, Services};
 use crate::cluster::{Cluster, ClusterError, replies, slice};
 use crate::lock;
+use crate::reads::Reads;
 use crate::request::failure::{Failure, Reason};
 use footprint::Footprint;
 use turns::{KeyId, Turn, Turns};
@@ -55,6 +56,7 @@ impl From<ClusterError> for Abort {
 /// A transaction, as the backend of one instance.
 pub(crate) struct Transaction {
     cluster: Arc<Cluster>,
+    reads: Arc<Reads>,
     /// The key and value that show that the app's version is the active one.
     active_mark: Arc<(String, String)>,
     /// A linearizable first read saves a query at the end, if the run writes nothing.
@@ -80,7 +82,7 @@ impl Transaction {
         let state = Mutex::new(State { footprint, checked: 0, contended: None, abort: None });
         let (cluster, active_mark) = (services.cluster.clone(), app.active_mark.clone());
         let ticket = turn.and_then(Turn::ticket).map(str::to_owned);
-        Self { cluster, active_mark, first_read, ticket, state, aborted: Notify::new() }
+        Self { cluster, reads: app.reads.clone(), active_mark, first_read, ticket, state, aborted: Notify::new() }
     }
 
     /// Waits until an operation has found that the run can't succeed.
@@ -130,7 +132,7 @@ impl Transaction {
             let expected = if checks { state.footprint.expected(&self.active_mark) } else { Vec::new() };
             (CheckedTransaction { expected, steps }.encode(), is_first, checks)
         };
-        let answer = self.cluster.query(query, if is_first { self.first_read } else { Consistency::Local }).await?;
+        let answer = self.reads.query(query, if is_first { self.first_read } else { Consistency::Local }).await?;
         self.expect_no_conflict(&answer)?;
         let replies = replies(&answer)?;
         let Some(Reply::Watched { as_of, .. }) = replies.get(count) else {
@@ -160,7 +162,7 @@ impl Transaction {
             }
             CheckedTransaction { expected: state.footprint.expected(&self.active_mark), steps: Vec::new() }.encode()
         };
-        let answer = self.cluster.query(query, if is_recent { Consistency::Local } else { Consistency::Linearizable });
+        let answer = self.reads.query(query, if is_recent { Consistency::Local } else { Consistency::Linearizable });
         let answer = answer.await?;
         self.expect_no_conflict(&answer)?;
         Ok(replies(&answer).map(drop)?)

@@ -10,6 +10,7 @@ use hyper::body::{Body, Frame, SizeHint};
 use hyper::{Request, Response};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::{Instant, timeout_at};
+use ukehi_keyvalue::NodeBackend;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::body::{response_head, response_too_large};
@@ -17,6 +18,7 @@ use super::failure::Failure;
 use crate::app::{App, Services};
 use crate::logs::Output;
 use crate::sandbox::{Instance, ResponseSender};
+use crate::single_operations::SingleOperations;
 
 /// Why the instance has failed. It is set before the instance is dropped, which ends its body.
 type Ending = Arc<OnceLock<Failure>>;
@@ -63,8 +65,9 @@ async fn call(
     ending: &Ending,
 ) {
     let (output, mut instance) = (Output::live(app.monitor.clone()), None);
+    let backend = SingleOperations { node: NodeBackend::new(services.cluster.node.clone()), reads: app.reads.clone() };
     let called = timeout_at(deadline, async {
-        let new = Instance::new(&services.sandbox, app, services.single_operations.clone(), output.clone()).await;
+        let new = Instance::new(&services.sandbox, app, Arc::new(backend), output.clone()).await;
         instance.insert(new).handle(request, sender).await
     });
     if let Err(failure) = called.await.unwrap_or_else(|_| Err(Failure::timeout(app))) {

@@ -17,6 +17,7 @@ impl Transaction {
             keys.iter().map(AsRef::as_ref).filter(|key| state.footprint.value(key).is_none()).collect()
         };
         if !unread.is_empty() {
+            let _room = self.reads.reserve(unread.len()).await;
             let query = Query::MGet(unread.iter().map(|key| slice(key)).collect());
             let read = self.read(vec![query], |footprint, replies, as_of| match replies {
                 [Reply::Values(values)] => {

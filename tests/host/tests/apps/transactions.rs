@@ -148,6 +148,27 @@ fn no_answer_is_a_lie_while_leaders_are_killed() {
 }
 
 #[test]
+fn clients_of_followers_notice_no_failure_of_the_leader() {
+    let mut cluster = AppCluster::start(3);
+    cluster.deploy("shop", &["--timeout", "60s"]);
+    let leader = cluster.nodes.leader();
+    let clients: Vec<_> = (0..100).map(|number| cluster.client((leader + number % 2) % 3 + 1)).collect();
+    let answered = AtomicU64::new(0);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            together(&clients, |number, client| {
+                for count in 1..=8 {
+                    assert_eq!(client.ask(&format!("/shop/increment?{number}")), count.to_string());
+                    answered.fetch_add(1, Ordering::Relaxed);
+                }
+            })
+        });
+        wait_until("requests are answered", || (answered.load(Ordering::Relaxed) >= 200).then_some(()));
+        cluster.nodes.kill(leader);
+    });
+}
+
+#[test]
 fn without_a_majority_a_request_is_not_confirmed_and_is_applied_at_most_once() {
     let cluster = AppCluster::start(3);
     cluster.deploy("shop", &["--timeout", "3s"]);
