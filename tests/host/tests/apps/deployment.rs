@@ -86,8 +86,8 @@ fn settings_and_secrets_come_from_a_file_beside_the_component() {
     let directory = cluster.nodes.directory();
     let file = directory.join("component.wasm");
     fs::copy(component("app-probe"), &file).expect("it can be copied");
-    let settings = "\u{feff}name = 'shop'\r\nroute = '/a'\r\nstrip-route = true\r\n[config]\r\nport = 80\r\ncolor = 'red'\r\n\
-                    [secrets]\r\ntoken = 'file:token.txt'\r\n";
+    let settings = "\u{feff}name = 'shop'\r\nroute = '/a'\r\nstrip-route = true\r\n\
+                    [config]\r\nport = 80\r\ncolor = 'red'\r\n[secrets]\r\ntoken = 'file:token.txt'\r\n";
     fs::write(file.with_extension("toml"), settings).expect("it can be written");
     fs::write(directory.join("token.txt"), "hidden-1\r\n").expect("it can be written");
     let mut deploy = cluster.command(&["deploy", text(&file), "--config", "color=blue", "--secret", "key=env:KEY"]);
