@@ -62,13 +62,19 @@ impl RemoteOptions {
     /// Uses TLS, and trusts the authority in this content of `ca.pem`.
     #[must_use]
     pub fn tls(self, authority: impl Into<Vec<u8>>) -> Self {
-        Self { authority: Some(authority.into()), ..self }
+        Self { authority: Some(without_bom(authority.into())), ..self }
     }
 
     /// Uses TLS, and logs in with the contents of a certificate's PEM file and of its key's.
     #[must_use]
     pub fn certificate(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
-        Self { certificate: Some(ClientTlsConfig { client_cert: certificate.into(), client_key: key.into() }), ..self }
+        Self {
+            certificate: Some(ClientTlsConfig {
+                client_cert: without_bom(certificate.into()),
+                client_key: without_bom(key.into()),
+            }),
+            ..self
+        }
     }
 
     /// Lets the node that is asked answer from its own state. Reads then work without a majority,
@@ -128,6 +134,11 @@ impl RemoteOptions {
         let certificates = TlsCertificates { client_tls: self.certificate.clone(), root_cert: self.authority.clone() };
         Client::build_with_tls(node, certificates)
     }
+}
+
+/// Some editors start a file with a byte order mark, which hides the first line of PEM.
+fn without_bom(pem: Vec<u8>) -> Vec<u8> {
+    pem.strip_prefix("\u{feff}".as_bytes()).map(<[u8]>::to_vec).unwrap_or(pem)
 }
 
 /// Shows no addresses, passwords or keys: an address may include a password.

@@ -39,6 +39,12 @@ impl Drop for Host {
 }
 
 #[test]
+fn the_examples_have_the_same_wit_file() {
+    let examples = include_str!("../../../examples/apps/wit/deps/keyvalue.wit");
+    assert_eq!(examples, include_str!("../../wit/draft2/keyvalue.wit"));
+}
+
+#[test]
 fn the_count_survives_a_kill_of_the_host() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(Host::start("--data-dir", folder.path()).count(), "1\n");

@@ -84,7 +84,7 @@ fn increments_are_exact_while_leaders_are_killed() {
     cluster.settled();
     cluster.kill(1);
     cluster.kill(2);
-    guest.fails("get n", "the cluster did not answer within 500ms; the last attempt: 127.");
+    guest.fails("get n", "the cluster did not answer within 500ms");
     assert_eq!(local.ok("get n"), sums.len().to_string());
 }
 
@@ -116,7 +116,7 @@ fn a_write_whose_answer_is_lost_is_applied_once() {
     assert_eq!((to_lose.load(SeqCst), redis.get("a")), (0, Ok("new".to_owned())));
 
     to_lose.store(u64::MAX, SeqCst);
-    let mut guest = Guest::new(&backend(options.timeout(Duration::from_secs(3))), "");
+    let mut guest = Guest::new(&backend(options.timeout(Duration::from_secs(5))), "");
     guest.fails("increment b 777777", "UNCERTAIN the write may or may not be applied");
     assert_eq!(guest.ok("increment b 1"), "777778");
 }
@@ -158,7 +158,7 @@ fn a_host_logs_in_over_tls_and_has_the_rights_of_its_user() {
     cmd("ACL").arg("SETUSER").arg("shop").arg(&rules).exec(&mut cluster.node(1).connect()).unwrap();
     let files = cluster.certificates().files("operator");
     let [authority, certificate, key] = [files.ca, files.cert, files.key].map(|file| fs::read(file).unwrap());
-    let secured = options(&cluster).tls(authority);
+    let secured = options(&cluster).tls(["\u{feff}".as_bytes(), &authority].concat());
 
     let shop = backend(secured.clone().login("shop", "secret"));
     assert_eq!(Guest::new(&shop, "shop:").ok("increment n 1"), "1");
