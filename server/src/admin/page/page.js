@@ -14,6 +14,8 @@ const ends = new Map();
 let latest;
 /** The counters of the nodes at the last poll. */
 let counters;
+/** Whether the program was built with apps. */
+let hasApps = true;
 
 /** Creates an element with properties and children. */
 function create(name, properties = {}, ...inside) {
@@ -176,6 +178,38 @@ function showMaintenance({ id, may_order, leader, nodes }) {
   if (elsewhere) $('leader-page').href = `${location.protocol}//${elsewhere}/`;
 }
 
+function describeApp({ active, change, traffic }) {
+  return [
+    active && `version ${active.number} at ${active.settings.route}`,
+    traffic && `${formatCount(traffic.requests, 'request')} on this node`,
+    traffic && formatCount(traffic.conflicts, 'conflict'),
+    traffic && formatCount(traffic.failures, 'failure'),
+    change?.error && 'the last change was rejected',
+    change && !change.error && !change.switched && 'a version is being compiled',
+  ]
+    .filter(Boolean)
+    .join(' · ');
+}
+
+function showApps({ apps }) {
+  $('apps-section').hidden = !apps.length;
+  $('apps').replaceChildren(
+    ...apps.map((app) => create('li', {}, create('b', { textContent: app.name }), ` ${describeApp(app)}`)),
+  );
+}
+
+/** Without a majority there is no answer, and the last list stays. */
+async function updateApps() {
+  if (!hasApps) return;
+  try {
+    const answer = await fetch('apps', { signal: AbortSignal.timeout(TIMEOUT) });
+    hasApps = answer.status !== 501;
+    if (answer.ok) showApps(await answer.json());
+  } catch {
+    // The headline says so if the node does not answer.
+  }
+}
+
 function show(cluster) {
   document.body.classList.remove('stale');
   const { mood, headline, detail } = cluster.verdict;
@@ -251,6 +285,7 @@ for (;;) {
   try {
     const cluster = await get('cluster');
     show(cluster);
+    updateApps();
     await updateCharts(cluster.now, get);
   } catch (error) {
     showUnreachable(error.name === 'TypeError' ? 'No connection' : error.message);
