@@ -32,6 +32,7 @@ use convert::{
 mod accelerator;
 mod convert;
 mod memory;
+mod witness;
 
 /// Rust bindings for `wit/`, which are generated.
 #[allow(
