@@ -78,6 +78,11 @@ fn bindings(contract: &Path) -> String {
 pub mod later {{
     wasmtime::component::bindgen!({{ path: {contract:?}, world: "later-exports", require_store_data_send: true }});
 }}
+
+/// What a component lacks that is older than witnesses.
+pub mod with_witness {{
+    wasmtime::component::bindgen!({{ path: {contract:?}, world: "witness-exports", require_store_data_send: true }});
+}}
 "#
     )
 }

@@ -22,6 +22,7 @@ pub mod snapshot;
 pub mod tls;
 pub mod transport;
 pub mod wal;
+pub mod witness;
 
 /// Leader changes, and how clients should react to them.
 pub mod failover {
@@ -93,6 +94,7 @@ pub use types::{
     MemberStatus, MembershipChange, NodeId, NodeState, RaftConfig, SessionId, Term, Ticket, Timestamp,
 };
 pub use wal::{CorruptionPolicy, SyncMode, WalDiagnostics, WalOptions, WalReader, WalWriter};
+pub use witness::Witness;
 
 /// Compiles the README's examples.
 #[cfg(doctest)]

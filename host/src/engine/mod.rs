@@ -5,11 +5,13 @@
 //! effects, byte for byte.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use amaters_cluster_core::{ConfigError, Effect, Input, JournalError, Operation, SnapshotError, StateStatus, Status};
 use thiserror::Error;
 
 use crate::snapshot::StoredSnapshot;
+use crate::witness::{WitnessObject, WitnessRequest, WitnessStatus};
 
 mod accelerator;
 mod bindings;
@@ -101,6 +103,43 @@ pub trait Engine<D: Driver> {
     /// The guest failed.
     fn states(&mut self) -> Result<StateStatus, EngineError> {
         Ok(self.status()?.states)
+    }
+
+    /// Lets the core use a [witness](crate::witness) once the other voter has been silent for
+    /// `delay`. To be called before [`Engine::start`].
+    ///
+    /// # Errors
+    /// The delay is out of range, the component is too old for a witness, or the guest failed.
+    fn enable_witness(&mut self, _delay: Duration) -> Result<(), EngineError> {
+        Err(EngineError::Setup("this engine can't use a witness".to_owned()))
+    }
+
+    /// The core's next request to the witness, if it has one. To be called after each turn.
+    ///
+    /// # Errors
+    /// The guest failed.
+    fn take_witness_request(&mut self) -> Result<Option<WitnessRequest>, EngineError> {
+        Ok(None)
+    }
+
+    /// Answers a request with what its read has found, or why it has failed. The next turn acts on it.
+    ///
+    /// # Errors
+    /// The guest failed.
+    fn witness_found(
+        &mut self,
+        _number: u64,
+        _outcome: Result<Option<WitnessObject>, String>,
+    ) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// What the core knows about the witness; `None` if neither it nor its cluster has one.
+    ///
+    /// # Errors
+    /// The guest failed.
+    fn witness_status(&mut self) -> Result<Option<WitnessStatus>, EngineError> {
+        Ok(None)
     }
 
     /// The driver, for the event loop that owns the engine.

@@ -1,12 +1,14 @@
 //! The core without a sandbox, to measure the sandbox's overhead.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use amaters_cluster_core::sealing::Boot;
 use amaters_cluster_core::{Config, Effect, Encryption, Input, Instant, Node, Operation, Payload, StateStatus, Status};
 
 use super::{Clock, ClockAndRandom, Driver, Engine, EngineError, share_a_call};
 use crate::snapshot::StoredSnapshot;
+use crate::witness::{WitnessOutcome, WitnessRequest, WitnessStatus};
 
 /// The core, linked natively into this process.
 pub struct NativeEngine<D> {
@@ -110,6 +112,26 @@ impl<D: Driver> Engine<D> for NativeEngine<D> {
     fn states(&mut self) -> Result<StateStatus, EngineError> {
         self.must_be_started(true)?;
         Ok(self.node.state_status())
+    }
+
+    fn enable_witness(&mut self, delay: Duration) -> Result<(), EngineError> {
+        self.must_be_started(false)?;
+        Ok(self.node.enable_witness(delay)?)
+    }
+
+    fn take_witness_request(&mut self) -> Result<Option<WitnessRequest>, EngineError> {
+        Ok(self.node.take_witness_request())
+    }
+
+    fn witness_found(&mut self, number: u64, outcome: WitnessOutcome) -> Result<(), EngineError> {
+        self.must_be_started(true)?;
+        self.node.witness_found(self.clock.now(), number, outcome);
+        Ok(())
+    }
+
+    fn witness_status(&mut self) -> Result<Option<WitnessStatus>, EngineError> {
+        self.must_be_started(true)?;
+        Ok(self.node.witness_status())
     }
 
     fn driver(&mut self) -> &mut D {

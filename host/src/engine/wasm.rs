@@ -14,6 +14,7 @@ use super::bindings::RaftNode;
 use super::bindings::exports::amaters::cluster::node as guest;
 use super::bindings::later::LaterExports;
 use super::bindings::later::exports::amaters::cluster::{clock, states};
+use super::bindings::with_witness::WitnessExports;
 use super::convert::{
     SetupFailed, halves, lent_change, lent_config, lent_envelope, lent_keys, lent_proposal, lent_voters, read_token,
     session_request, snapshot_id, state_digest, stored_snapshot,
@@ -24,6 +25,9 @@ use super::key_handles::KeyHandles;
 use super::sandbox::{EpochTicker, Sandbox};
 use super::{ClockAndRandom, Driver, Engine, EngineError, share_a_call};
 use crate::snapshot::StoredSnapshot;
+use crate::witness::{WitnessOutcome, WitnessRequest, WitnessStatus};
+
+mod witness;
 
 /// An instance of the component.
 pub struct WasmEngine<D: Driver> {
@@ -34,6 +38,7 @@ pub struct WasmEngine<D: Driver> {
     states: Option<states::Guest>,
     /// The interface that compares the clock with the log's time. `None` as above.
     clock: Option<clock::Guest>,
+    witness: witness::WitnessInterface,
     epochs_per_call: u64,
     limits: super::SandboxLimits,
     /// Increments the engine's epoch. Without it, calls would have no time limit.
@@ -71,11 +76,13 @@ impl<D: Driver> WasmEngine<D> {
         let instance = linker.instantiate(&mut store, &sandbox.component).map_err(load)?;
         let exports = RaftNode::new(&mut store, &instance).map_err(load)?.amaters_cluster_node().clone();
         let later = LaterExports::new(&mut store, &instance).ok();
+        let witness = WitnessExports::new(&mut store, &instance).ok().map(|it| it.amaters_cluster_witness().clone());
         let mut this = Self {
             store,
             exports,
             states: later.as_ref().map(|later| later.amaters_cluster_states().clone()),
             clock: later.as_ref().map(|later| later.amaters_cluster_clock().clone()),
+            witness,
             epochs_per_call,
             limits: sandbox.limits,
             _ticker: sandbox.ticker.clone(),
@@ -181,6 +188,22 @@ impl<D: Driver> Engine<D> for WasmEngine<D> {
     fn states(&mut self) -> Result<StateStatus, EngineError> {
         let Some(states) = self.states.clone() else { return Ok(StateStatus::default()) };
         Ok(self.call(|_, store| states.call_status(store))?.into())
+    }
+
+    fn enable_witness(&mut self, delay: Duration) -> Result<(), EngineError> {
+        self.call_enable_witness(delay)
+    }
+
+    fn take_witness_request(&mut self) -> Result<Option<WitnessRequest>, EngineError> {
+        self.call_take_witness_request()
+    }
+
+    fn witness_found(&mut self, number: u64, outcome: WitnessOutcome) -> Result<(), EngineError> {
+        self.call_witness_found(number, outcome)
+    }
+
+    fn witness_status(&mut self) -> Result<Option<WitnessStatus>, EngineError> {
+        self.call_witness_status()
     }
 
     fn driver(&mut self) -> &mut D {

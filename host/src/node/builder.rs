@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use amaters_cluster_core::{Config, ConfigError, FailoverConfig};
 use tokio::runtime::Handle as Sockets;
@@ -21,6 +22,7 @@ use crate::snapshot::{OnSnapshot, SnapshotStore};
 use crate::tls::Tls;
 use crate::transport::AdminAddresses;
 use crate::wal::CorruptionPolicy;
+use crate::witness::{AnyWitness, DEFAULT_DELAY, Witness};
 
 mod prepared;
 
@@ -76,6 +78,8 @@ pub struct RaftNodeBuilder {
     machine: &'static str,
     registry: prometheus::Registry,
     failover: FailoverConfig,
+    witness: Option<Arc<dyn AnyWitness>>,
+    witness_delay: Duration,
 }
 
 /// Connects the node to a network. Takes the [`Inlet`] for envelopes to this node, and returns the
@@ -129,6 +133,8 @@ impl RaftNodeBuilder {
             machine: KeyValue::name(),
             registry: prometheus::Registry::new(),
             failover: FailoverConfig::default(),
+            witness: None,
+            witness_delay: DEFAULT_DELAY,
         }
     }
 
@@ -219,6 +225,21 @@ impl RaftNodeBuilder {
     /// [`ArchiveReader`](crate::archive::ArchiveReader).
     pub fn archive(mut self, dir: impl AsRef<Path>) -> Self {
         self.archive = Some(dir.as_ref().to_owned());
+        self
+    }
+
+    /// Lets either of two voters go on when the other one fails: see [`witness`](crate::witness).
+    /// Both nodes need the same object, and each cluster its own. With more or fewer voters, it is
+    /// not used.
+    pub fn witness(mut self, witness: impl Witness) -> Self {
+        self.witness = Some(Arc::new(witness));
+        self
+    }
+
+    /// How long the other voter must be silent before this node turns to the witness: 1 ms to 1 hour,
+    /// by default 1 s. If the link between the nodes fails, the one with the shorter delay goes on.
+    pub fn witness_delay(mut self, delay: Duration) -> Self {
+        self.witness_delay = delay;
         self
     }
 

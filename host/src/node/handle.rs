@@ -14,6 +14,8 @@ use crate::error::{RaftError, RaftResult};
 use crate::log::ApplyResult;
 use crate::node::inbox::{ControlRequest, Inbox, SessionRequest, WriteRequest};
 use crate::node::reads::{Answers, ReadRequest};
+use crate::node::witness::WitnessInput;
+use crate::witness::WitnessStatus;
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -265,6 +267,23 @@ impl Handle {
             }
             // Unless the node has ended, the component was replaced, and the next request will be
             // answered.
+        }
+    }
+
+    /// What the node knows about its [witness](crate::witness); `None` if neither it nor its
+    /// cluster has one.
+    ///
+    /// # Errors
+    /// The node has ended.
+    pub async fn witness_status(&self) -> RaftResult<Option<WitnessStatus>> {
+        loop {
+            let (reply, status) = oneshot::channel();
+            if !self.inbox.put(|contents| contents.witness.push(WitnessInput::Status(reply))) {
+                return Err(self.ended());
+            }
+            if let Ok(status) = status.await {
+                return Ok(status);
+            }
         }
     }
 

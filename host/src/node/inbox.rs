@@ -14,6 +14,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use crate::error::{RaftError, RaftResult, with_causes};
 use crate::node::handle::Outcome;
 use crate::node::reads::ReadRequest;
+use crate::node::witness::WitnessInput;
 use crate::snapshot::SnapshotReport;
 
 /// The maximum number of queued envelope bytes. Connections that receive more have to wait.
@@ -52,6 +53,7 @@ pub(crate) struct InboxContents {
     pub(crate) snapshots: Vec<SnapshotReport>,
     /// The newest keys from the key source.
     pub(crate) keys: Option<KeyRing>,
+    pub(crate) witness: Vec<WitnessInput>,
     pub(crate) storage_failure: Option<Box<dyn std::error::Error + Send + Sync>>,
     pub(crate) closed: bool,
     /// Whether the node is waiting. A notification at any other time would be wasted.
@@ -245,6 +247,7 @@ impl InboxContents {
             && self.status.is_empty()
             && self.snapshots.is_empty()
             && self.keys.is_none()
+            && self.witness.is_empty()
             && self.storage_failure.is_none()
             && !self.closed
     }

@@ -19,11 +19,13 @@ mod events;
 mod handle;
 mod inbox;
 mod log_size;
+mod own_runtime;
 mod pending;
 mod reads;
 mod runtime;
 mod state_machine_thread;
 mod typed;
+mod witness;
 
 pub use builder::{PreparedNode, RaftNodeBuilder};
 pub use effects::Network;
@@ -44,6 +46,7 @@ use crate::engine::EngineError;
 use crate::error::{RaftError, RaftResult};
 use crate::log::{ApplyResult, Command};
 use crate::snapshot::{Snapshot, SnapshotManager};
+use crate::witness::WitnessStatus;
 
 /// A Raft node whose core runs in a sandbox, either on its own thread or as a task of a runtime.
 /// Dropping it stops the node; [`RaftNode::stop`] also waits until its directory can be used again.
@@ -165,6 +168,14 @@ impl RaftNode {
     /// The node has ended.
     pub fn status(&self) -> RaftResult<Status> {
         self.wait_for(self.handle.status())?
+    }
+
+    /// As [`Handle::witness_status`].
+    ///
+    /// # Errors
+    /// The node has ended.
+    pub fn witness_status(&self) -> RaftResult<Option<WitnessStatus>> {
+        self.wait_for(self.handle.witness_status())?
     }
 
     /// Takes a snapshot, and returns it. `None` if the log is empty or the node has no data

@@ -26,6 +26,7 @@ use crate::node::effects::{EffectHandler, Network};
 use crate::node::events::EventBus;
 use crate::node::inbox::{Inbox, InboxContents};
 use crate::node::log_size::LogSize;
+use crate::node::witness::{self, WitnessLink};
 use crate::persistence::{MemoryPersistence, OnDurable, RaftPersistence};
 use crate::snapshot::{MemorySnapshots, OnSnapshot, SnapshotStore, SnapshotStoreError, StoredSnapshot};
 
@@ -95,6 +96,7 @@ pub(crate) struct NodeRuntime {
     /// How often this node's state was wrong in earlier instances. Each instance counts from 0, so
     /// the node's status adds this.
     pub(crate) earlier_differences: u64,
+    pub(crate) witness: Option<WitnessLink>,
 }
 
 impl NodeRuntime {
@@ -163,7 +165,7 @@ impl NodeRuntime {
             // Other tasks may be about to add more inputs. Letting them run first makes the burst
             // larger.
             yield_now().await;
-            let contents = self.inbox.take();
+            let mut contents = self.inbox.take();
             if let Some(failure) = contents.storage_failure {
                 return Err(RaftError::Storage(failure));
             }
@@ -173,7 +175,13 @@ impl NodeRuntime {
             if let Some(keys) = &contents.keys {
                 self.keep_keys(keys);
             }
+            if !contents.witness.is_empty() {
+                witness::pass_inputs(self.witness.as_ref(), engine, std::mem::take(&mut contents.witness))?;
+            }
             take_turn(engine, contents, self.earlier_differences)?;
+            if let Some(witness) = &self.witness {
+                witness.send_request(engine)?;
+            }
             if engine.driver().awaits_comparison() && compared_at.elapsed() >= TICK {
                 compared_at = Instant::now();
                 let states = engine.states()?;
@@ -283,6 +291,9 @@ impl NodeRuntime {
             return Err(EngineError::DataTooLarge { needed: log.memory().max(wanted * 2), limit }.into());
         }
         engine.driver().attach(storage);
+        if let Some(witness) = &mut self.witness {
+            witness.enable(engine.as_mut())?;
+        }
         engine.start()?;
         Ok(engine)
     }

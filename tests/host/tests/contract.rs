@@ -50,7 +50,7 @@ const IMPORTS: [&str; 40] = [
     "wasi:random/random@0.2.12 get-random-u64",
 ];
 
-const EXPORTS: [&str; 28] = [
+const EXPORTS: [&str; 32] = [
     "amaters:cluster/clock@0.2.0 skew-ms",
     "amaters:cluster/node@0.2.0 change-membership",
     "amaters:cluster/node@0.2.0 configure",
@@ -79,6 +79,10 @@ const EXPORTS: [&str; 28] = [
     "amaters:cluster/states@0.2.0 identify",
     "amaters:cluster/states@0.2.0 report",
     "amaters:cluster/states@0.2.0 status",
+    "amaters:cluster/witness@0.2.0 enable",
+    "amaters:cluster/witness@0.2.0 found",
+    "amaters:cluster/witness@0.2.0 status",
+    "amaters:cluster/witness@0.2.0 take-request",
 ];
 
 #[test]

@@ -18,7 +18,9 @@ use crate::node::counters::{divergence_counter, trap_counter};
 use crate::node::doubt::Doubt;
 use crate::node::events::EventBus;
 use crate::node::inbox::{Inbox, Inlet};
+use crate::node::own_runtime::OwnRuntime;
 use crate::node::runtime::{EngineKind, NodeRuntime, SalvageFiles, in_memory, snapshots_in_memory};
+use crate::node::witness::WitnessLink;
 use crate::node::{EndSignal, Handle, Network, NodeExecution, NodeFuture, RaftNode};
 use crate::snapshot::SnapshotManager;
 use crate::transport::{AdminAddresses, MemoryNetwork, Transport, TransportConfig, TransportLimits, TransportMetrics};
@@ -31,24 +33,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 #[must_use = "it does nothing until it is started"]
 pub struct PreparedNode {
     pub(super) builder: RaftNodeBuilder,
-}
-
-/// The runtime of a node with its own thread. It may be dropped on a thread of another runtime,
-/// where blocking is not allowed, so it then ends in the background.
-struct OwnRuntime(Option<tokio::runtime::Runtime>);
-
-impl OwnRuntime {
-    fn get(&self) -> &tokio::runtime::Runtime {
-        self.0.as_ref().expect("it is there until it is dropped")
-    }
-}
-
-impl Drop for OwnRuntime {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
 }
 
 /// The parts of a running transport, which stop after the node.
@@ -94,8 +78,7 @@ impl PreparedNode {
     /// The journal can't be read, the address is not available, or the sandbox can't be created.
     pub fn start(self) -> RaftResult<RaftNode> {
         let failed = |error: std::io::Error| EngineError::Load(format!("its thread can't be started: {error}"));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let runtime = OwnRuntime(Some(runtime));
+        let runtime = OwnRuntime::new().map_err(failed)?;
         let sockets = self.builder.sockets.clone().unwrap_or_else(|| runtime.get().handle().clone());
         let (node, started) = self.launch(&sockets, |running| {
             let thread =
@@ -162,6 +145,8 @@ impl PreparedNode {
             Some(engine) => engine,
             None => EngineKind::Sandboxed(Sandbox::new(COMPONENT, this.limits)?),
         };
+        let witness =
+            this.witness.map(|it| WitnessLink::start(it, this.witness_delay, Arc::clone(&inbox))).transpose()?;
         let runtime = NodeRuntime {
             config: this.config,
             engine,
@@ -177,6 +162,7 @@ impl PreparedNode {
             divergences: divergence_counter(&this.registry),
             doubt: Doubt::default(),
             earlier_differences: 0,
+            witness,
         };
         let snapshots = this.files.as_ref().map(|files| SnapshotManager::new(files.data_dir.snapshots()));
         let (ending, ended) = watch::channel(false);
