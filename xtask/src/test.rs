@@ -15,11 +15,14 @@ use crate::steps::StepTimes;
 use crate::{cargo, conformance, container, git_dependency, js, package, python, run, setup, target_dir, workspace};
 
 /// Packages that are built together, so that they share their dependencies.
-const PRODUCTS: [&str; 9] = [
+const PRODUCTS: [&str; 12] = [
     "amaters-cluster-core",
     "amaters-cluster",
     "ukehi-kv",
     "ukehi",
+    "ukehi-apps",
+    "ukehi-keyvalue",
+    "ukehi-witness",
     "ukehi-play",
     "xtask",
     "released-api",
