@@ -8,8 +8,8 @@
 //!    executes the request without blocking the node,
 //! 3. passes the outcome to [`Node::witness_found`](crate::Node::witness_found).
 //!
-//! Requests may be lost, late or repeated, and reads may be stale. Only the condition of a write
-//! has to hold. The documentation of `node/witness/mod.rs` has the rules.
+//! Requests may be lost or late, and reads may be stale. Only the condition of a write has to hold.
+//! The documentation of `node/witness/mod.rs` has the rules.
 
 mod status;
 

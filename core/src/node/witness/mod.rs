@@ -35,8 +35,9 @@ impl Node {
     /// The next request to the witness, if there is one. To be called after each tick.
     ///
     /// The node waits for one request at a time, but gives it up after some seconds. So the host
-    /// must not let a request wait for earlier ones. It may repeat a request, but never without its
-    /// condition.
+    /// must not let a request wait for earlier ones. It may repeat a write that names a version. It
+    /// sends one without a version only once, retries of HTTP included: a late copy could bring
+    /// back an object that was deleted.
     pub fn take_witness_request(&mut self) -> Option<WitnessRequest> {
         self.witness.as_mut()?.request.take()
     }
