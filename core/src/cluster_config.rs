@@ -26,6 +26,9 @@ pub(crate) const STATE_DIGESTS: FeatureLevel = FeatureLevel(3);
 /// The feature level from which nodes tell each other the log's time.
 pub(crate) const TIME_NOTICES: FeatureLevel = FeatureLevel(3);
 
+/// The feature level from which a configuration may name a witness.
+pub(crate) const WITNESSES: FeatureLevel = FeatureLevel(3);
+
 /// The longest address, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
@@ -50,7 +53,8 @@ pub struct ClusterConfig {
     pub learners: Members,
     /// The ids of the voters' data directories, as far as they are known. A voter with another
     /// directory has lost its earlier votes and acknowledgements, so it does not count until a
-    /// configuration names the new directory.
+    /// configuration names the new directory. `NodeId::NONE` stands for the
+    /// [witness](Self::witness).
     pub directories: BTreeMap<NodeId, DirectoryId>,
 }
 
@@ -177,7 +181,7 @@ impl ClusterConfig {
                 }
             }
         }
-        target.directories.retain(|id, _| target.voters.contains_key(id));
+        target.directories.retain(|id, _| target.voters.contains_key(id) || id.is_none());
         // New voters are learners first, so the limit for learners applies, too.
         let on_the_way = self.with_learners_for(&target);
         if target.is_valid() && !target.voters.is_empty() && on_the_way.is_valid() {
@@ -241,7 +245,7 @@ impl ClusterConfig {
             && self.voters.iter().all(member)
             && self.learners.iter().all(member)
             && !self.learners.keys().any(|id| self.voters.contains_key(id))
-            && self.directories.keys().all(|id| self.voters.contains_key(id))
+            && self.directories.keys().all(|id| self.voters.contains_key(id) || id.is_none() && self.level >= WITNESSES)
     }
 }
 

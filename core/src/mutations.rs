@@ -163,6 +163,52 @@ pub enum Mutation {
     /// Followers don't continue the leader's time, so that the next leader takes it from the wall
     /// clocks.
     TimeForgottenByFollowers,
+    /// A node acts alone without a new write if the witness names it as holder.
+    HolderIsEnough,
+    /// A leader acts alone as soon as it has sent a hold.
+    AloneBeforeReadBack,
+    /// Any own write of this term that a node reads back counts, not only the newest.
+    OlderWriteCounts,
+    /// A vote write counts although the node has entered its term since.
+    LateVoteWriteCounts,
+    /// A vote write does not compare the candidate's log with the witness's last entry.
+    VoteWriteIgnoresLast,
+    /// A vote write replaces another holder.
+    VoteWriteIgnoresHolder,
+    /// A vote write compares an entry that is not durable yet.
+    VoteWriteComparesMemory,
+    /// A hold replaces an object of a later term.
+    HoldIgnoresTerm,
+    /// A release replaces an object of a later term.
+    ReleaseIgnoresTerm,
+    /// A leader acts alone until it has read its release back.
+    AloneDuringRelease,
+    /// A leader releases before it has committed an entry of its own term.
+    ReleaseBeforeOwnCommit,
+    /// The witness's storage ignores the conditions of writes. The simulated storage has this bug.
+    UnconditionalWrites,
+    /// A node still acts alone in later terms.
+    AloneSurvivesTerm,
+    /// A leader still acts alone when the configuration names another object.
+    AloneSurvivesId,
+    /// A leader that acts alone commits entries before they are on its disk.
+    AloneCommitsBeforeDurable,
+    /// A node leads by the witness's vote without storing its own.
+    AloneWithoutOwnVote,
+    /// A node leads by the witness's vote before its own vote and its log are durable.
+    AloneLeadsBeforeDurable,
+    /// A vote write creates the object if it is missing.
+    MissingObjectIsFree,
+    /// A leader creates an object before both disks have the configuration that names it.
+    ObjectBeforeCommit,
+    /// A leader creates a missing object again with the same id.
+    ObjectCreatedAgain,
+    /// A node uses an object with another id than the configuration names.
+    AnyObjectCounts,
+    /// A node makes promises for a lease while its vote write is open.
+    PromiseDuringVoteWrite,
+    /// A node that has lost its disk sends a vote write before a configuration names the new one.
+    LostDiskAsksWitness,
 }
 
 #[cfg(feature = "mutations")]

@@ -4,11 +4,14 @@
 //! §6), and no longer in effect once that entry is removed. Therefore the latest configurations are
 //! kept, ordered by the index of their entries.
 
+mod witness;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::cluster_config::{ClusterConfig, ConfigState, MAX_VOTERS};
 use crate::mutations::Mutation;
 use crate::types::{DirectoryId, LogIndex, NodeId};
+use crate::witness::WitnessId;
 
 /// The configurations that the log contains, as far back as they may be needed.
 #[derive(Clone, Debug)]
@@ -21,6 +24,8 @@ pub(crate) struct ConfigHistory {
     voters: Vec<NodeId>,
     all: Vec<NodeId>,
     voter_sets: Vec<Vec<Voter>>,
+    /// This node and the id of the object, while it acts alone.
+    alone: Option<(NodeId, WitnessId)>,
     mutation: Option<Mutation>,
 }
 
@@ -76,7 +81,8 @@ impl ConfigHistory {
     /// Begins with a configuration that is not in the log.
     pub(crate) fn new(initial: ClusterConfig, mutation: Option<Mutation>) -> Self {
         let history = VecDeque::from([ConfigState::Stable(initial)]);
-        let mut membership = Self { history, voters: Vec::new(), all: Vec::new(), voter_sets: Vec::new(), mutation };
+        let mut membership =
+            Self { history, voters: Vec::new(), all: Vec::new(), voter_sets: Vec::new(), alone: None, mutation };
         membership.recompute_voters();
         membership
     }
@@ -194,6 +200,7 @@ impl ConfigHistory {
         };
         self.voters = voters.into_iter().collect();
         self.all = all.into_iter().collect();
+        self.reduce_pairs();
     }
 }
 

@@ -60,14 +60,29 @@ impl Node {
         })
     }
 
-    /// Implements [`Mutation::CampaignOnlyInBothHalves`] and [`Mutation::RemovedNeverStands`]:
-    /// whether this node may start an election; `None` without the mutations.
+    /// Implements [`Mutation::CampaignOnlyInBothHalves`], [`Mutation::RemovedNeverStands`] and
+    /// [`Mutation::LostDiskAsksWitness`]: whether this node may start an election; `None` without
+    /// the mutations.
     pub(super) fn may_campaign_by_mutation(&self) -> Option<bool> {
         let (own, state) = (self.config.id, self.configuration());
         if self.config.has_mutation(Mutation::CampaignOnlyInBothHalves) {
             return Some(state.halves().all(|half| half.voters.contains_key(&own)));
         }
-        self.config.has_mutation(Mutation::RemovedNeverStands).then(|| state.is_voter(own))
+        matches!(self.config.mutation(), Some(Mutation::RemovedNeverStands | Mutation::LostDiskAsksWitness))
+            .then(|| state.is_voter(own))
+    }
+
+    /// Implements [`Mutation::AloneWithoutOwnVote`] and [`Mutation::AloneLeadsBeforeDurable`]. Called
+    /// when the witness has voted for this node. Returns whether it leads now.
+    pub(super) fn lead_without_durable_vote(&mut self, term: Term) -> bool {
+        let voted_for = match self.config.mutation() {
+            Some(Mutation::AloneWithoutOwnVote) => NodeId::NONE,
+            Some(Mutation::AloneLeadsBeforeDurable) => self.config.id,
+            _ => return false,
+        };
+        self.persistent.set(term, voted_for);
+        self.become_leader();
+        true
     }
 
     /// Implements [`Mutation::NewProposalsFirst`]. Called before proposals are sent to the leader.

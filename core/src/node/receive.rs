@@ -9,7 +9,7 @@ use crate::wire;
 
 /// The maximum difference between a message's term and the node's own. Each election increases the
 /// term by one, so greater differences are errors, and could exhaust the terms.
-const MAX_TERM_LEAP: u64 = 1 << 32;
+pub(super) const MAX_TERM_LEAP: u64 = 1 << 32;
 
 impl Node {
     pub(super) fn receive(&mut self, sender: NodeId, message: Vec<u8>) {

@@ -11,10 +11,13 @@
 //! Requests may be lost or late, and reads may be stale. Only the condition of a write has to hold.
 //! The documentation of `node/witness/mod.rs` has the rules.
 
+mod naming;
+mod record;
 mod status;
 
 use std::time::Duration;
 
+pub use record::{WitnessId, WitnessRecord};
 pub use status::{WitnessState, WitnessStatus};
 
 /// The usual time for which the other voter has to be silent before a node turns to the witness.

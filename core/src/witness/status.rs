@@ -102,7 +102,10 @@ impl fmt::Display for WitnessStatus {
             }
             WitnessState::Waiting => write!(f, "no node can lead: waits for node {node}, or for the witness"),
             WitnessState::Behind => {
-                write!(f, "no node can lead: node {node} acted alone and has newer writes: start node {node}")
+                write!(
+                    f,
+                    "no node can lead: node {node} acted alone and has newer writes: start node {node}, or repair the link to it"
+                )
             }
             WitnessState::Missing => write!(
                 f,

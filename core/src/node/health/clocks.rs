@@ -14,6 +14,8 @@
 //! - **Next leader.** The leader tells the others the settled time every second, and they count on
 //!   from it. Voters tell it to candidates, which may have just started. So a node does not
 //!   leap when it becomes leader, unless a majority has started again within a second.
+//! - **Acting alone.** A witness has no clock. If the time is not settled and the other voter is
+//!   silent, it leaps to the leader's own clock, as in a cluster of one.
 //! - **Feature level 2.** Nodes of version 0.2.0 know no such messages. Until all nodes have been
 //!   upgraded, each new leader leaps forward to the median, as they do.
 //!
@@ -96,9 +98,12 @@ impl Node {
     fn median_clock(&self, earliest: Duration, latest: Duration) -> (Duration, Duration) {
         // Directories don't matter here: a node that has lost its log still has a clock.
         let all = DataDirectories::default();
-        let low = self.membership.reached_by_quorum(&all, |voter| self.wall_clock_of(voter).unwrap_or(earliest));
+        let has_only_own = self.membership.acts_alone() && !self.clocks.is_settled;
+        let clock =
+            |voter| self.wall_clock_of(voter).or_else(|| self.wall_clock_of(self.config.id).filter(|_| has_only_own));
+        let low = self.membership.reached_without_witness(&all, |voter| clock(voter).unwrap_or(earliest));
         let Reverse(high) =
-            self.membership.reached_by_quorum(&all, |voter| Reverse(self.wall_clock_of(voter).unwrap_or(latest)));
+            self.membership.reached_without_witness(&all, |voter| Reverse(clock(voter).unwrap_or(latest)));
         (low, high)
     }
 }

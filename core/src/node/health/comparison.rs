@@ -209,7 +209,7 @@ impl Node {
             && !voters.iter().all(|voter| answers.contains_key(voter));
         let have = |right| {
             let has_it = |voter: NodeId| answers.get(&voter).copied().flatten() == Some(right);
-            self.membership.is_quorum(&DataDirectories::default(), has_it)
+            self.membership.reached_without_witness(&DataDirectories::default(), has_it)
         };
         let verdict = if let Some(right) = different.iter().copied().find(|digest| have(*digest)) {
             DigestVerdict::Majority(right)

@@ -107,6 +107,7 @@ impl Node {
         if awaited.is_empty() {
             return format!("there is no leader yet, although enough nodes are running{lost}");
         }
-        format!("no leader can be elected: waits for {names}{lost}")
+        let witness = self.witness_status().map(|status| format!("; witness: {status}")).unwrap_or_default();
+        format!("no leader can be elected: waits for {names}{lost}{witness}")
     }
 }

@@ -14,8 +14,9 @@ impl Node {
             leader.committed_at = self.now;
             return;
         }
-        let durable =
-            |voter: NodeId| leader.peers.get(&voter).map_or(self.outbox.durable_index(), |peer| peer.match_index);
+        let is_early = self.config.has_mutation(Mutation::AloneCommitsBeforeDurable) && self.membership.acts_alone();
+        let own = if is_early { self.log.last().index } else { self.outbox.durable_index() };
+        let durable = |voter: NodeId| leader.peers.get(&voter).map_or(own, |peer| peer.match_index);
         let reached = self.membership.reached_by_quorum(&self.directories, durable);
         let own_term = self.log.term_at(reached) == Some(self.persistent.current_term);
         let before = self.log.commit_index();
