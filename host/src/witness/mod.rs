@@ -53,7 +53,7 @@ pub type WitnessError = Box<dyn std::error::Error + Send + Sync>;
 /// Requests may fail, or take effect after they have failed. Reads may be stale.
 ///
 /// The methods run on a tokio runtime with one thread, which the node starts for them. Several may
-/// run at once, and each is dropped after some seconds. Move blocking calls to
+/// run at once, and each is dropped after 15 s. Move blocking calls to
 /// [`spawn_blocking`](tokio::task::spawn_blocking).
 pub trait Witness: Send + Sync + 'static {
     /// Reads the object with its version; `None` if it does not exist. Different contents must have

@@ -9,8 +9,9 @@ use super::{Witness, WitnessError, WitnessObject, WitnessWrite};
 use crate::engine::in_one_line;
 use crate::error::with_causes;
 
-/// The time limit of a write, and that of a read. The core waits for longer than both together.
-const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// The time limit of a write, and that of a read. The core tries again after 2 s at first, but
+/// waits about this long for storage that is always slow.
+const TIME_LIMIT: Duration = Duration::from_secs(15);
 
 /// What the read has found, or why the request has failed.
 pub(crate) type WitnessOutcome = Result<Option<WitnessObject>, String>;
@@ -76,7 +77,7 @@ mod tests {
     async fn the_read_decides_about_a_write_without_an_answer() {
         let silent = |lands| Silent { object: MemoryWitness::default(), lands };
         assert_eq!(create(&silent(true), b"new").await, Ok(Some(b"new".to_vec())));
-        assert_eq!(create(&silent(false), b"new").await, Err("no answer within 2 s".to_owned()));
+        assert_eq!(create(&silent(false), b"new").await, Err("no answer within 15 s".to_owned()));
     }
 
     #[tokio::test]

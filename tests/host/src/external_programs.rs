@@ -54,6 +54,18 @@ impl ExternalPrograms {
         self.install(npm.current_dir(&self.folder))
     }
 
+    /// Installs the dependencies of Python programs in their folder, which `PYTHONPATH` has to name.
+    ///
+    /// # Errors
+    /// As [`ExternalPrograms::install`].
+    pub fn install_pip(&self) -> Result<(), String> {
+        let mut pip = Command::new("python3");
+        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--retries", "1", "--upgrade"]);
+        // Most modules are never imported, so compiling all of them would only take time.
+        pip.args(["--no-compile", "--target"]).arg(&self.folder).arg("--requirement").arg(&self.needs);
+        self.install(pip.current_dir(&self.folder))
+    }
+
     /// Installs the dependencies, unless that has been done already.
     ///
     /// # Errors

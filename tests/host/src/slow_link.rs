@@ -1,9 +1,9 @@
-//! Links between nodes with limited bandwidth and a delay.
+//! Links between nodes with limited bandwidth and a delay, which can be cut.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,6 +24,7 @@ pub struct SlowLink {
 struct LinkSpeed {
     bytes_per_second: AtomicU64,
     delay_ms: AtomicU64,
+    is_cut: AtomicBool,
 }
 
 impl SlowLink {
@@ -33,7 +34,7 @@ impl SlowLink {
         // listens on, so the link has an address of its own.
         let listener = TcpListener::bind("127.0.0.2:0").expect("all of 127.0.0.0/8 is loopback on Linux");
         let address = listener.local_addr().expect("a bound socket has an address");
-        let speed = Arc::new(LinkSpeed { bytes_per_second: u64::MAX.into(), delay_ms: 0.into() });
+        let speed = Arc::new(LinkSpeed { bytes_per_second: u64::MAX.into(), delay_ms: 0.into(), is_cut: false.into() });
         let shared = Arc::clone(&speed);
         thread::spawn(move || {
             for connection in listener.incoming().flatten() {
@@ -45,6 +46,11 @@ impl SlowLink {
             }
         });
         Self { address, speed }
+    }
+
+    /// Holds back all data without closing a connection, or lets it pass again.
+    pub fn set_cut(&self, is_cut: bool) {
+        self.speed.is_cut.store(is_cut, Ordering::Relaxed);
     }
 
     /// Sets bandwidth and delay for each direction of each connection.
@@ -67,6 +73,9 @@ fn join(from: &TcpStream, to: &TcpStream, speed: &Arc<LinkSpeed>) {
 fn take(mut from: TcpStream, pieces: &SyncSender<(Instant, Vec<u8>)>, speed: &LinkSpeed) {
     let mut buffer = vec![0; PIECE];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
+        while speed.is_cut.load(Ordering::Relaxed) {
+            thread::sleep(Duration::from_millis(10));
+        }
         let rate = speed.bytes_per_second.load(Ordering::Relaxed);
         let due = Instant::now() + Duration::from_millis(speed.delay_ms.load(Ordering::Relaxed));
         if pieces.send((due, buffer[..length].to_vec())).is_err() {

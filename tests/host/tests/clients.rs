@@ -12,11 +12,7 @@ use redis::{Commands, ExistenceCheck, SetExpiry, SetOptions, cmd};
 #[test]
 fn python_programs_work_unchanged() {
     let external_programs = ExternalPrograms::copy("clients/python", "requirements.txt");
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--retries", "1", "--upgrade"]);
-    pip.arg("--target").arg(external_programs.folder()).args(["--requirement", "requirements.txt"]);
-    let installed = external_programs.install(pip.current_dir(external_programs.folder()));
-    run_all(&external_programs.programs("py"), installed, || {
+    run_all(&external_programs.programs("py"), external_programs.install_pip(), || {
         let mut python = Command::new("python3");
         python.env("PYTHONPATH", external_programs.folder());
         python
