@@ -14,12 +14,14 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           what_to_do: docs/monitor.md#health
       - alert: UkehiNoMajority
+        # One of two nodes is enough while it acts alone with its witness.
         # The last part is for Prometheus that finds no node any more, as when all pods are gone.
         expr: >-
           count by (job) (up{job="ukehi"} == 0
           unless on (job, instance) last_over_time(amaters_cluster_removed[1d]) == 1) * 2
           >= count by (job) (up{job="ukehi"}
           unless on (job, instance) last_over_time(amaters_cluster_removed[1d]) == 1)
+          unless on (job) amaters_cluster_witness_state{state="alone"} == 1
           or absent(up{job="ukehi"})
         for: 1m
         labels: {severity: critical}
@@ -45,6 +47,29 @@ groups:
         annotations:
           summary: "node {{ $labels.peer }} is silent: the next failure may stop the cluster"
           what_to_do: docs/monitor.md#status
+      - alert: UkehiActsAlone
+        expr: amaters_cluster_witness_state{state="alone"} == 1 and on (job, instance) amaters_cluster_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} acts alone: new writes are on one disk only"
+          what_to_do: docs/two-nodes.md#states
+      - alert: UkehiWitnessUnusable
+        expr: >-
+          max by (job, instance)
+          (amaters_cluster_witness_state{state=~"preparing|unreachable|missing|foreign|disabled"}) == 1
+          unless on (job, instance) amaters_cluster_removed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't use the witness: the failure of one node would stop the cluster"
+          what_to_do: docs/two-nodes.md#states
+      - alert: UkehiWitnessChanged
+        expr: max_over_time(amaters_cluster_witness_state{state="alarm"}[1h]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "the witness was changed while {{ $labels.instance }} acted alone: writes may get lost"
+          what_to_do: docs/two-nodes.md#states
       - alert: UkehiLeadersChange
         expr: increase(amaters_cluster_leader_changes_total[15m]) > 5
         labels: {severity: warning}

@@ -36,6 +36,16 @@ tests:
         exp_samples: []
       - {<<: *majority, eval_time: 5m, exp_samples: [{labels: '{}', value: 1}]}
 
+  - name: UkehiNoMajority, if one of two nodes is down, but not while the other acts alone
+    interval: 15s
+    input_series:
+      - {series: 'up{job="ukehi",instance="a"}', values: '1x40'}
+      - {series: 'up{job="ukehi",instance="b"}', values: '0x40'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="a",state="alone"}', values: '1x20 0x20'}
+    promql_expr_test:
+      - {<<: *majority, eval_time: 5m}
+      - {<<: *majority, eval_time: 8m, exp_samples: [{labels: '{}', value: 1}]}
+
   - name: UkehiNoMajority, if all nodes are down
     interval: 15s
     input_series:
@@ -303,4 +313,38 @@ tests:
     promql_expr_test:
       - expr: group by (instance) (ALERTS{alertname="UkehiLoginsFail",alertstate="firing"})
         eval_time: 6m
+        exp_samples: [{labels: '{instance="b"}', value: 1}]
+
+  - name: UkehiActsAlone, but not during a restart
+    interval: 15s
+    input_series:
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="a",state="alone"}', values: '0x16 1x4'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="b",state="alone"}', values: '1x20'}
+      - {series: 'amaters_cluster_is_leader{job="ukehi",instance="a"}', values: '1x20'}
+      - {series: 'amaters_cluster_is_leader{job="ukehi",instance="b"}', values: '1x20'}
+    promql_expr_test:
+      - expr: group by (instance) (ALERTS{alertname="UkehiActsAlone",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="b"}', value: 1}]
+
+  - name: UkehiWitnessUnusable, also if the reason changes, but not for a short outage
+    interval: 15s
+    input_series:
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="a",state="unreachable"}', values: '0x20 1x10'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="a",state="ready"}', values: '1x20 0x10'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="b",state="unreachable"}', values: '1x15 0x15'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="b",state="missing"}', values: '0x15 1x15'}
+    promql_expr_test:
+      - expr: group by (instance) (ALERTS{alertname="UkehiWitnessUnusable",alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{instance="b"}', value: 1}]
+
+  - name: UkehiWitnessChanged, also after the node leads again
+    interval: 15s
+    input_series:
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="a",state="alarm"}', values: '0x20'}
+      - {series: 'amaters_cluster_witness_state{job="ukehi",instance="b",state="alarm"}', values: '0x4 1 0x15'}
+    promql_expr_test:
+      - expr: group by (instance) (ALERTS{alertname="UkehiWitnessChanged",alertstate="firing"})
+        eval_time: 5m
         exp_samples: [{labels: '{instance="b"}', value: 1}]

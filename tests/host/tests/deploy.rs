@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,7 +11,10 @@ use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 
 #[test]
 fn dashboard_and_alerts_use_existing_metrics() {
-    let cluster = Processes::start_secured(3, &["--segment-size", "4MiB"]);
+    // Only a node with a witness has its metrics. Three voters don't need it to answer.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let witness = format!("http://{}/ukehi", silent.local_addr().expect("it is bound"));
+    let cluster = Processes::start_secured(3, &["--segment-size", "4MiB", "--witness", &witness]);
     let metrics = wait_until("the node tells its metrics", || cluster.node(1).metrics());
     let names: BTreeSet<_> = metrics.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
     for file in ["alerts.yaml", "grafana.json"] {
