@@ -17,6 +17,7 @@ generateTypes();
 /** The components contain no documentation. The WIT files do, so the types are generated from them. */
 function generateTypes() {
   mkdirSync('component', { recursive: true });
+  jco('types', '../wit', '--world-name', 'witness-exports', '--name', 'witness');
   jco('types', '../wit', '--world-name', 'raft-node', '--name', 'raft');
   writeFileSync(
     'component/kv.d.ts',

@@ -1,12 +1,14 @@
 import { type RaftNode as Component, type ImportObject, instantiate } from '../component/raft.js';
 
+import type { WitnessExports } from './witness.js';
+
 /** The WebAssembly modules of the component: files in the package's folder `component`. */
 export const MODULES = ['raft.core.wasm', 'raft.core2.wasm', 'raft.core3.wasm'] as const;
 
 /** The compiled component. Any number of nodes can share it. */
 export interface Compiled {
   /** @internal */
-  instantiate(imports: ImportObject): Promise<Component>;
+  instantiate(imports: ImportObject): Promise<Component & { witness?: WitnessExports }>;
 }
 
 /** Creates the component from its compiled modules, which are the {@link MODULES} by name. */

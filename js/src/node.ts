@@ -22,6 +22,7 @@ import { Session } from './session.js';
 import { StallMonitor, warnIfStalled } from './stall-monitor.js';
 import { adaptStateMachine, type ComponentStateMachine } from './state-machine.js';
 import { expectFunction, expectString, expectUint8Array, expectWholeNumber } from './validate.js';
+import { sendRequest, type WitnessExports, type WitnessStatus, witnessStatus } from './witness.js';
 
 export type { Events };
 
@@ -39,6 +40,8 @@ export interface Outcome {
 export type Status = Plain<Omit<NodeStatus, 'cluster'>> & {
   /** The id of the cluster, 32 hexadecimal digits. Zeros until it is known. */
   cluster: string;
+  /** The state of the witness, if this node or its cluster has one. */
+  witness?: WitnessStatus;
 };
 
 /** A running node. */
@@ -63,6 +66,7 @@ export class RaftNode {
   #machine!: ComponentStateMachine;
   readonly #disk: StallMonitor;
   #exports!: Exports;
+  #witnessExports: WitnessExports | undefined;
   #timer: ReturnType<typeof setInterval> | undefined;
   #isTickScheduled = false;
   /**
@@ -246,7 +250,8 @@ export class RaftNode {
       );
     }
     const { cluster, ...status } = this.#exports.status();
-    return { ...plain(status), cluster: formatClusterId(cluster) };
+    const witness = witnessStatus(this.#witnessExports);
+    return { ...plain(status), cluster: formatClusterId(cluster), ...(witness && { witness }) };
   }
 
   /** Subscribes to an event. Returns a function that unsubscribes. */
@@ -269,12 +274,10 @@ export class RaftNode {
     const stored = await warnIfStalled('storage.open()', storage.open({ id: this.id, cluster }), this.#log);
     // A generator can be read only once, but a damaged snapshot takes another attempt.
     const journal = 'next' in stored ? [...stored] : stored;
-    const instantiate = async () => (await compiled.instantiate(this.#imports(loadedKeys))).node;
-    this.#exports = await recover(this.#options, journal, instantiate, this.#panics);
-    storage.watchSpace?.((isFull) => {
-      this.#input.call((exports) => exports.diskSpace(isFull));
-      this.#scheduleTick();
-    });
+    const instantiate = () => compiled.instantiate(this.#imports(loadedKeys));
+    const instance = await recover(this.#options, journal, instantiate, this.#panics);
+    [this.#exports, this.#witnessExports] = [instance.node, instance.witness];
+    storage.watchSpace?.((isFull) => this.#later((exports) => exports.diskSpace(isFull)));
     await warnIfStalled(
       'network.attach()',
       network?.attach({
@@ -310,10 +313,7 @@ export class RaftNode {
         this.#input.persisted(ticket);
         this.#scheduleTick();
       },
-      later: (call) => {
-        this.#input.call(call);
-        this.#scheduleTick();
-      },
+      later: (call) => this.#later(call),
       settle: (token, value) => this.#settle(token, (request) => request.resolve(value)),
       reject: (token, error) => this.#settle(token, (request) => request.reject(error)),
       leader: (term, leader) => {
@@ -360,6 +360,11 @@ export class RaftNode {
     if (request) how(request);
   }
 
+  #later(call: (exports: Exports) => void): void {
+    this.#input.call(call);
+    this.#scheduleTick();
+  }
+
   #scheduleTick(): void {
     if (this.#isTickScheduled || this.#end) return;
     this.#isTickScheduled = true;
@@ -377,6 +382,8 @@ export class RaftNode {
     this.#isInCall = true;
     try {
       this.#input.passTo(this.#exports);
+      const { witness } = this.#options;
+      if (witness) sendRequest(this.#witnessExports!, witness, (call) => this.#later(call));
     } catch (error) {
       this.#fail(error);
     } finally {

@@ -10,6 +10,7 @@ import { type Plain, parseClusterId } from './numbers.js';
 import type { LargeStateMachine, StateMachine } from './state-machine.js';
 import type { Storage } from './storage.js';
 import { describe } from './validate.js';
+import type { Witness } from './witness.js';
 
 /** Options of {@link RaftNode.start}. */
 export interface Options {
@@ -38,6 +39,13 @@ export interface Options {
    * none.
    */
   keys?: KeySource;
+  /**
+   * An object that lets either of two voters go on when the other one fails. Both nodes need the
+   * same one, and each cluster its own.
+   */
+  witness?: Witness;
+  /** How long the other voter must be silent before this node turns to the witness (default 1000). */
+  witnessDelayMs?: number;
   /** Settings that differ from the defaults. */
   settings?: Settings;
   /** The component, if you import `ukehi/slim`, which does not include it. */
@@ -94,6 +102,8 @@ const EXPECTED: { [Name in keyof Options]-?: [string, (value: unknown) => boolea
     (value) => typeof value === 'string' && value !== '' && encode(value, 'cluster').length < 256,
   ],
   keys: ['a key source of keyFile()', (value) => has(value, 'read')],
+  witness: ['an object with read and write', (value) => has(value, 'read', 'write')],
+  witnessDelayMs: ['1 to 3600000', (value) => isId(value) && (value as number) <= 3_600_000],
   settings: ['an object', (value) => typeof value === 'object' && value !== null],
   component: ['a component of compiled()', (value) => has(value, 'instantiate')],
   log: ['a function', (value) => typeof value === 'function'],

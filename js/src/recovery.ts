@@ -1,13 +1,12 @@
 // The recovery of a node's log and state from its storage.
 
-import type { RaftNode as Component } from '../component/raft.js';
-
 import { StartError } from './errors.js';
+import type { Compiled } from './load.js';
 import { createConfig, type Options } from './options.js';
 import type { PanicMonitor } from './panics.js';
 import { type Operation, payloadOf, type StoredSnapshot } from './storage.js';
 
-type Exports = Component['node'];
+type Instance = Awaited<ReturnType<Compiled['instantiate']>>;
 
 /**
  * Restores the component from storage. Falls back to the previous snapshot if the newest is
@@ -16,15 +15,15 @@ type Exports = Component['node'];
 export async function recover(
   options: Options,
   journal: Iterable<Operation[]>,
-  instantiate: () => Promise<Exports>,
+  instantiate: () => Promise<Instance>,
   panics: PanicMonitor,
-): Promise<Exports> {
+): Promise<Instance> {
   let first: StartError | undefined;
   for (let snapshots = options.storage.snapshots.list(); ; snapshots = snapshots.slice(1)) {
-    const exports = await instantiate();
+    const instance = await instantiate();
     try {
-      await replay(exports, options, snapshots, journal);
-      return exports;
+      await replay(instance, options, snapshots, journal);
+      return instance;
     } catch (error) {
       const { tag, val = '' } = (error as { payload?: { tag: StartError['code']; val: string } }).payload ?? {};
       if (!tag) throw panics.toError(error);
@@ -38,7 +37,7 @@ export async function recover(
 }
 
 async function replay(
-  exports: Exports,
+  { node: exports, witness }: Instance,
   options: Options,
   [newest, ...others]: StoredSnapshot[],
   journal: Iterable<Operation[]>,
@@ -52,6 +51,10 @@ async function replay(
   }
   if (newest) exports.remember(others);
   for (const operations of journal) for (const part of split(operations)) exports.recover(part);
+  if (options.witness) {
+    if (!witness) throw new TypeError('the component is too old for a witness: use that of this package');
+    witness.enable(options.witnessDelayMs ?? 1000);
+  }
   exports.start();
 }
 

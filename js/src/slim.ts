@@ -20,3 +20,4 @@ export {
   type Storage,
   type StoredSnapshot,
 } from './storage.js';
+export { memoryWitness, type Witness, type WitnessObject, type WitnessStatus } from './witness.js';
