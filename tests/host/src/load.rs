@@ -46,6 +46,8 @@ struct WriterState {
     stop: AtomicBool,
     acknowledged: AtomicU64,
     reads: AtomicU64,
+    /// The pause after each request.
+    pace: Duration,
 }
 
 /// The expected values of all keys.
@@ -73,7 +75,12 @@ impl RunningWriters {
     /// Starts writers, spread over the nodes. Each one switches to the next node if its own doesn't
     /// answer.
     pub fn start(nodes: &[Process], size: LoadSize) -> Self {
-        let shared = Arc::new(WriterState::default());
+        Self::start_paced(nodes, size, Duration::ZERO)
+    }
+
+    /// Like [`RunningWriters::start`], with a pause after each request, for tests that mostly wait.
+    pub fn start_paced(nodes: &[Process], size: LoadSize, pace: Duration) -> Self {
+        let shared = Arc::new(WriterState { pace, ..WriterState::default() });
         let writer = |number| {
             let nodes = nodes.iter().map(Process::address).collect();
             let writer = Writer {
@@ -179,6 +186,7 @@ impl Writer {
             } else {
                 self.write(&mut connection, &key, slot)?;
             }
+            thread::sleep(self.shared.pace);
         }
         Ok(())
     }

@@ -8,10 +8,10 @@ mod s3;
 
 use std::time::Duration;
 
-use amaters_cluster::witness::WitnessState::{Alone, Behind, Missing, Unused, Waiting};
-use amaters_cluster_host_tests::process::{said, ukehi, wait_until};
+use amaters_cluster::witness::WitnessState::{Alone, Behind, Missing, Preparing, Unused, Waiting};
+use amaters_cluster_host_tests::process::{Version, said, ukehi, wait_until};
 
-use pair::Pair;
+use pair::{Pair, kills};
 
 fn other(id: u64) -> u64 {
     3 - id
@@ -22,10 +22,9 @@ fn other(id: u64) -> u64 {
 /// often, and requires that of all.
 #[test]
 fn either_node_can_be_killed_again_and_again() {
-    let kills: Option<u64> = std::env::var("KILLS").ok().map(|kills| kills.parse().expect("KILLS is a number"));
     let Some(mut pair) = Pair::start(&[]) else { return };
     let (mut pauses, mut dead) = (Vec::new(), None);
-    for round in 0..kills.unwrap_or(3) {
+    for round in 0..kills().unwrap_or(3) {
         if let Some(id) = dead {
             pair.cluster.restart(id);
             pair.is_whole();
@@ -38,9 +37,13 @@ fn either_node_can_be_killed_again_and_again() {
         dead = Some(victim);
     }
     println!("writes went on after {pauses:.2?}");
-    let judged = if kills.is_some() { pauses.iter().max() } else { pauses.iter().min() };
+    let judged = if kills().is_some() { pauses.iter().max() } else { pauses.iter().min() };
     assert!(judged.is_some_and(|pause| *pause < Duration::from_secs(2)), "{pauses:?}");
-    pair.has_lost_nothing(other(dead.expect("a node was killed")));
+    let dead = dead.expect("a node was killed");
+    let (done, words) = pair.cluster.member(&["remove", &dead.to_string()]);
+    assert!(done, "{words}");
+    pair.has_state(other(dead), Unused);
+    pair.has_lost_nothing(other(dead));
 }
 
 #[test]
@@ -70,7 +73,7 @@ fn a_healthy_pair_neither_writes_nor_needs_the_witness() {
 
 #[test]
 fn one_node_goes_on_behind_a_cut_link_and_the_other_waits_for_it() {
-    let Some(mut pair) = Pair::start(&[]) else { return };
+    let Some(mut pair) = Pair::start(&["--lease-reads"]) else { return };
     pair.set_link_cut(true);
     let acts_alone = |id: &u64| {
         let witness = pair.cluster.node(*id).status().and_then(|status| status.witness);
@@ -145,4 +148,20 @@ fn a_pair_is_restarted_grows_shrinks_and_replaces_a_dead_node() {
     let (done, words) = said(ukehi().args(["member", "replace", &voters, "--admin", &admin]));
     assert!(done, "{words}");
     pair.has_lost_nothing(4);
+}
+
+#[test]
+fn a_pair_gets_its_witness_by_a_rolling_upgrade() {
+    let Some(mut pair) = Pair::launch(&[], Version::Previous) else { return };
+    for id in [1, 2] {
+        pair.goes_on();
+        pair.has_state(id, Preparing);
+        assert_eq!(pair.bucket.writes(), 0);
+        pair.cluster.stop(id);
+        pair.cluster.install(id, Version::Present);
+        pair.cluster.restart(id);
+    }
+    pair.is_whole();
+    pair.kill(1, 2);
+    pair.has_lost_nothing(2);
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::engine::{COMPONENT, Sandbox, SandboxLimits};
+use crate::error::with_causes;
 use crate::witness::{MemoryWitness, Witness, WitnessError, WitnessObject, WitnessState, WitnessStatus, WriteOutcome};
 use crate::{EngineKind, MemoryNetwork, RaftConfig, RaftNode, RaftNodeBuilder};
 
@@ -88,8 +89,8 @@ fn a_wrong_delay_is_refused_and_a_node_without_a_witness_has_no_status() {
     for engine in engines() {
         let network = MemoryNetwork::default();
         let hasty = builder(1, &network, engine()).witness(MemoryWitness::default()).witness_delay(Duration::ZERO);
-        let said = hasty.start().expect_err("the delay is too short").to_string();
-        assert!(said.contains("witness_delay") && said.contains("1 ms to 1 hour"), "{said}");
+        let said = with_causes(&hasty.start().expect_err("the delay is too short"));
+        assert!(said.contains("witness_delay") && said.contains("1 ms to"), "{said}");
         let plain = builder(1, &network, engine()).start().expect("it starts");
         assert_eq!(plain.witness_status().expect("it runs"), None);
     }

@@ -62,7 +62,7 @@ fn the_summary_of_a_pair_without_a_leader_names_the_node_with_the_newer_writes()
     let behind = StatusView { leader: None, awaited: vec![1], ..node(2, WitnessState::Behind) };
     let (severity, detail) = health([None, Some(behind)], None);
     assert_eq!(severity, Severity::Unavailable);
-    assert!(detail.ends_with("node 1 acted alone and has newer writes: start node 1."), "{detail}");
+    assert!(detail.contains("No node can lead: node 1 acted alone and has newer writes: start node 1"), "{detail}");
 }
 
 #[test]

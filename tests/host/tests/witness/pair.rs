@@ -4,11 +4,16 @@ use std::time::{Duration, Instant};
 
 use amaters_cluster::witness::WitnessState;
 use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{Processes, Version, said, ukehi, wait_until};
 use amaters_cluster_host_tests::slow_link::SlowLink;
 use ukehi::admin::WitnessView;
 
 use crate::s3::Bucket;
+
+/// The number of kills of a long run, in which clients write without pauses.
+pub(crate) fn kills() -> Option<u64> {
+    std::env::var("KILLS").ok().map(|kills| kills.parse().expect("KILLS is a number"))
+}
 
 pub(crate) struct Pair {
     pub(crate) cluster: Processes,
@@ -20,16 +25,23 @@ pub(crate) struct Pair {
 impl Pair {
     /// Starts nodes 1 and 2, and waits until the witness is ready. `None` if there is no S3 server.
     pub(crate) fn start(flags: &[&str]) -> Option<Self> {
+        Self::launch(flags, Version::Present).inspect(Self::is_whole)
+    }
+
+    /// Like [`Pair::start`], without waiting.
+    pub(crate) fn launch(flags: &[&str], version: Version) -> Option<Self> {
         let bucket = Bucket::create()?;
         let url = format!("s3://{}/pair", bucket.name);
         let mut cluster = Processes::prepare(2, &[&["--segment-size", "4MiB", "--witness", &url], flags].concat());
         cluster.add_environment(bucket.variables());
         let links = cluster.slow_links();
-        (1..=2).for_each(|id| cluster.restart(id));
-        let load = RunningWriters::start(cluster.nodes(), LoadSize { writers: 2, keys: 16, value: 32 });
-        let pair = Self { cluster, bucket, links, load };
-        pair.is_whole();
-        Some(pair)
+        for id in [1, 2] {
+            cluster.install(id, version);
+            cluster.restart(id);
+        }
+        let pace = if kills().is_some() { Duration::ZERO } else { Duration::from_millis(10) };
+        let load = RunningWriters::start_paced(cluster.nodes(), LoadSize { writers: 2, keys: 16, value: 32 }, pace);
+        Some(Self { cluster, bucket, links, load })
     }
 
     /// Waits until a node reports this state.
@@ -41,8 +53,8 @@ impl Pair {
     /// Waits until either node may fail, and writes succeed.
     pub(crate) fn is_whole(&self) {
         wait_until("all nodes find the witness ready", || {
-            let states = self.cluster.nodes().iter().map(|node| node.status()?.witness);
-            states.into_iter().all(|witness| witness.is_some_and(|it| it.is(WitnessState::Ready))).then_some(())
+            let mut states = self.cluster.nodes().iter().map(|node| node.status()?.witness);
+            states.all(|witness| witness.is_some_and(|it| it.is(WitnessState::Ready))).then_some(())
         });
         self.goes_on();
     }
