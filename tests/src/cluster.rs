@@ -16,6 +16,7 @@ mod links;
 mod sessions;
 mod snapshot_store;
 mod state_digests;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -33,6 +34,7 @@ pub use events::{NodeEvent, RequestOutcome};
 pub use keys::{encryption, key_of, key_ring, missing_key_version};
 pub use links::SlowLink;
 pub use snapshot_store::{SnapshotStore, digest_of};
+pub use witness::{WitnessCall, WitnessSettings, WitnessStore};
 
 /// A simulated cluster.
 pub struct Cluster {
@@ -48,6 +50,8 @@ pub struct Cluster {
     /// Random numbers for restarts: the [`Boot`](amaters_cluster_core::sealing::Boot) of encrypted
     /// nodes, and how many of its obsolete operations a journal has deleted.
     boots: fastrand::Rng,
+    /// The storage of the witness, for nodes that have one.
+    pub witness: WitnessStore,
 }
 
 /// A node and its host.
@@ -96,6 +100,8 @@ pub struct SimulatedNode {
     /// Whether the state machine has no digests, so that other nodes can't compare its state with
     /// theirs.
     pub lacks_digests: bool,
+    /// The witness for the next start.
+    pub witness: Option<WitnessSettings>,
 }
 
 /// A message in transit.
@@ -140,6 +146,7 @@ impl Cluster {
             digest: DefaultHasher::new(),
             now: None,
             boots: fastrand::Rng::with_seed(0),
+            witness: WitnessStore::default(),
         };
         for &id in &voters {
             let mut config = Config { seed: id, founded: true, ..Config::new(id, voters.clone()) };
@@ -183,6 +190,7 @@ impl Cluster {
                 disk_stalled: false,
                 snapshots_stalled: false,
                 lacks_digests: false,
+                witness: None,
             },
         );
         self.restart(id);
@@ -266,6 +274,7 @@ impl Cluster {
         }
         node.step(now, input, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(id, effect));
+        self.take_witness_request(id);
         true
     }
 

@@ -10,6 +10,7 @@ impl Cluster {
     /// first `keep` operations. A snapshot that was being completed survives if `keep` is even, so
     /// that random numbers cover both cases.
     pub fn crash(&mut self, id: NodeId, keep: usize) -> CrashOutcome {
+        self.witness.crashed(id);
         let member = self.member_mut(id);
         member.node = None;
         member.clear_machine();
@@ -67,6 +68,7 @@ impl Cluster {
         let (mut node, effects) = member.snapshot_store.restore(&member.config)?;
         member.disk.drop_front(|places| place % places);
         member.disk.journal().iter().try_for_each(|operation| node.recover(operation.clone()))?;
+        member.witness.into_iter().for_each(|witness| witness.apply(&mut node));
         node.start(member.clock)?;
         member.node = Some(node);
         effects.into_iter().for_each(|effect| self.carry_out(id, effect));

@@ -20,6 +20,7 @@ impl Cluster {
                     moved = true;
                 }
             }
+            moved |= !self.witness.is_stalled && self.serve_witness().is_some();
             for _ in 0..self.pool.len() {
                 self.deliver(0);
                 moved = true;

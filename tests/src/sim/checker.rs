@@ -7,6 +7,7 @@
 mod commits;
 mod configurations;
 mod logs;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +20,7 @@ use super::coverage::{Coverage, RarePath};
 use super::encryption_checker::EntryDecryptor;
 use crate::cluster::Cluster;
 use logs::Written;
+pub(super) use witness::WitnessChecker;
 
 /// The observed history of all nodes.
 pub(super) struct SafetyChecker {

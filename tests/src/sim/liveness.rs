@@ -34,6 +34,7 @@ impl Simulation<'_> {
         self.restore_keys()?;
         self.fault_profile.upgrades = 0;
         self.keep_disks();
+        self.mend_witness()?;
         self.upgrade_all()?;
         if self.clients_only {
             return self.check_final_history();
@@ -73,6 +74,7 @@ impl Simulation<'_> {
         self.pause()?;
         self.check_answers_of_all_members()?;
         self.check_pace_of_time()?;
+        self.check_failovers()?;
         self.wait_for("all members to apply the same", ELECTION, |simulation| simulation.have_equal_logs())?;
         self.check_everything()
     }
@@ -264,6 +266,11 @@ impl Simulation<'_> {
                     moved = true;
                     self.answer_at(id, 0.0)?;
                 }
+            }
+            if let Some(id) = self.cluster.serve_witness() {
+                moved = true;
+                self.check_object(id)?;
+                self.tick(id)?;
             }
             moved |= self.send_over_slow_links()?; // what it leaves in the pool has fast links
             for _ in 0..self.cluster.pool().len() {

@@ -276,6 +276,11 @@ impl Simulation<'_> {
         self.machines.keep_disks = true;
     }
 
+    /// Whether a node has lost its disk, and does not count again yet.
+    pub(super) fn has_returning_nodes(&self) -> bool {
+        !self.machines.returning.is_empty()
+    }
+
     /// Loses the journal or the whole disk of a node, but never of a majority.
     fn lose_disk(&mut self, id: NodeId) {
         let again = self.machines.returning.contains(&id);
@@ -288,6 +293,7 @@ impl Simulation<'_> {
         // new disk doesn't.
         let (snapshots_too, is_noticed) = (self.rng.bool(), self.rng.bool() && !self.checker.committed().is_empty());
         self.coverage.hit(RarePath::LostDisks);
+        self.coverage.hit_if(self.witness_covers_loss(id), RarePath::LostInPairs);
         self.coverage.hit_if(again, RarePath::LostAgain);
         self.coverage.hit_if(self.spares && self.is_changing(), RarePath::LostInChanges);
         self.trace.detail(|| {
@@ -309,6 +315,9 @@ impl Simulation<'_> {
     fn may_lose(&mut self, id: NodeId) -> bool {
         if self.has_change_ahead() {
             return false; // no log names the next voters yet
+        }
+        if self.witness_covers_loss(id) {
+            return true;
         }
         let lost = || self.machines.returning.iter().copied().chain([id]).collect::<BTreeSet<_>>();
         if !self.spares {
@@ -416,6 +425,7 @@ impl Simulation<'_> {
         }
         self.trace.detail(|| format!("node {id}"));
         self.choose_level(id);
+        self.choose_witness(id);
         self.new_clock(id);
         if self.situations.contains(Situation::Segments) {
             self.drop_segments(id);

@@ -51,6 +51,7 @@ mod step_checks;
 mod trace;
 mod versions;
 mod wall_clocks;
+mod witness;
 mod wrong_states;
 
 use std::fmt;
@@ -70,7 +71,7 @@ use versions::OLD_LEVEL;
 
 /// The deliberate bugs by their names on the command line. A name such as `h01` is that of a known
 /// bug, which `ROWS` in `tests/tests/hazards.rs` describes. The other names say what is broken.
-pub const MUTATIONS: [(&str, Mutation); 37] = [
+pub const MUTATIONS: [(&str, Mutation); 60] = [
     ("h01", Mutation::AckNamesOwnLast),
     ("h02", Mutation::TruncateAlways),
     ("h03", Mutation::CommitEarlierTerms),
@@ -108,6 +109,29 @@ pub const MUTATIONS: [(&str, Mutation); 37] = [
     ("wrong-snapshots", Mutation::WrongSnapshotsStay),
     ("time-waits-for-clocks", Mutation::TimeWaitsForClocks),
     ("time-forgotten", Mutation::TimeForgottenByFollowers),
+    ("witness-holder-is-me", Mutation::HolderIsEnough),
+    ("witness-unconfirmed", Mutation::AloneBeforeReadBack),
+    ("witness-older-write", Mutation::OlderWriteCounts),
+    ("witness-late-vote", Mutation::LateVoteWriteCounts),
+    ("witness-ignore-last", Mutation::VoteWriteIgnoresLast),
+    ("witness-ignore-holder", Mutation::VoteWriteIgnoresHolder),
+    ("witness-entry-in-memory", Mutation::VoteWriteComparesMemory),
+    ("witness-hold-ignores-term", Mutation::HoldIgnoresTerm),
+    ("witness-release-ignores-term", Mutation::ReleaseIgnoresTerm),
+    ("witness-release-then-end", Mutation::AloneDuringRelease),
+    ("witness-release-any-last", Mutation::ReleaseBeforeOwnCommit),
+    ("witness-unconditional", Mutation::UnconditionalWrites),
+    ("witness-survives-term", Mutation::AloneSurvivesTerm),
+    ("witness-survives-id", Mutation::AloneSurvivesId),
+    ("witness-commit-before-disk", Mutation::AloneCommitsBeforeDurable),
+    ("witness-vote-not-stored", Mutation::AloneWithoutOwnVote),
+    ("witness-lead-before-disk", Mutation::AloneLeadsBeforeDurable),
+    ("witness-missing-is-free", Mutation::MissingObjectIsFree),
+    ("witness-create-early", Mutation::ObjectBeforeCommit),
+    ("witness-create-again", Mutation::ObjectCreatedAgain),
+    ("witness-any-id", Mutation::AnyObjectCounts),
+    ("witness-promise-while-voting", Mutation::PromiseDuringVoteWrite),
+    ("witness-lost-disk-votes", Mutation::LostDiskAsksWitness),
 ];
 
 /// The runs that every change must pass.
@@ -182,10 +206,12 @@ impl RunSettings {
     }
 
     /// Returns the number of nodes. Clusters of three are the most common, and those of five have
-    /// the most interesting faults.
+    /// the most interesting faults. Clusters with a witness are pairs, or may shrink to one.
     #[must_use]
     pub fn nodes(&self) -> u64 {
         self.nodes.unwrap_or(match self.seed % 16 {
+            ..3 if self.has_witness() && self.spares() > 0 => 3,
+            _ if self.has_witness() => 2,
             0 => 1,
             1 => 2,
             2 => 4,
@@ -215,12 +241,17 @@ impl RunSettings {
         self.situations.unwrap_or_else(|| self.drawn_from.draw(self.seed, self.level() == SUPPORTED_LEVEL))
     }
 
+    fn has_witness(&self) -> bool {
+        self.situations.unwrap_or(self.drawn_from).contains(Situation::Witness)
+    }
+
     /// Returns the feature level at the start. With wrong states, the default is the level of this
-    /// version, because nodes with earlier levels don't compare their states.
+    /// version, because nodes with earlier levels don't compare their states. So it is in most
+    /// runs with a witness.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         let has_wrong_states = self.situations.is_some_and(|it| it.contains(Situation::WrongStates));
-        let is_new = has_wrong_states || self.seed / 64 % 2 == 1;
+        let is_new = has_wrong_states || self.seed / 64 % 2 == 1 || self.has_witness() && self.seed % 7 > 0;
         self.level.unwrap_or(if is_new { SUPPORTED_LEVEL } else { OLD_LEVEL })
     }
 }

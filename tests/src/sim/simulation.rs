@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use amaters_cluster_core::{Config, LogIndex, NodeId, SnapshotConfig, SnapshotPolicy, Token};
 
-use super::checker::SafetyChecker;
+use super::checker::{SafetyChecker, WitnessChecker};
 use super::coverage::Coverage;
 use super::encryption_checker::EncryptionChecker;
 use super::fault_profile::{FaultProfile, SimulatorAction};
@@ -24,6 +24,7 @@ use super::slow_links::SlowLinks;
 use super::trace::Trace;
 use super::versions::NEW_LEVEL;
 use super::wall_clocks::TimestampChecker;
+use super::witness::WitnessFaults;
 use super::wrong_states::{WrongStates, retain_whole_logs};
 use super::{CheckResult, RunReport, RunSettings};
 use crate::cluster::{Cluster, encryption};
@@ -66,6 +67,9 @@ pub(super) struct Simulation<'a> {
     pub(super) upgrades: bool,
     pub(super) timestamps: TimestampChecker,
     pub(super) wrong_states: WrongStates,
+    /// Set if the nodes have a witness.
+    pub(super) witness: Option<WitnessFaults>,
+    pub(super) witness_checker: WitnessChecker,
     /// The applied index of the current node before its last tick. It shows whether a repeated
     /// command had to wait for the result of its first execution.
     pub(super) previous_applied_index: LogIndex,
@@ -136,6 +140,8 @@ impl<'a> Simulation<'a> {
             upgrades: false,
             timestamps: TimestampChecker::new(situations),
             wrong_states: WrongStates::default(),
+            witness: None,
+            witness_checker: WitnessChecker::default(),
             previous_applied_index: LogIndex::NONE,
         };
         for id in simulation.ids.clone() {
@@ -163,11 +169,13 @@ impl<'a> Simulation<'a> {
         for id in self.ids.clone() {
             self.trace.step(|| format!("node {id}: {:?}", self.cluster.member(id).config));
         }
+        self.set_up_witness()?;
         for step in 0..self.steps {
             if remaining_steps == 0 {
                 self.fault_profile = FaultProfile::draw(&mut self.rng, self.key_store.is_some());
                 self.draw_clock_rates();
                 self.set_wall_clocks();
+                self.draw_witness_faults();
                 remaining_steps = self.rng.u32(50..400);
                 self.trace.step(|| format!("{step:>8}  {:?}", self.fault_profile));
             }
@@ -190,6 +198,7 @@ impl<'a> Simulation<'a> {
         if self.situations.contains(Situation::ConstantLoad) && self.rng.u8(..8) == 0 {
             self.write_at_random_node()?;
         }
+        self.step_witness()?;
         self.sync_slow_disks()?;
         self.send_over_slow_links()?;
         // If no message is in transit, time passes instead.
@@ -236,7 +245,7 @@ impl<'a> Simulation<'a> {
         Ok(())
     }
 
-    fn has_slow_hardware(&self) -> bool {
+    pub(super) fn has_slow_hardware(&self) -> bool {
         [Situation::SlowSyncs, Situation::SlowLinks].into_iter().any(|it| self.situations.contains(it))
     }
 

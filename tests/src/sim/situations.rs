@@ -32,10 +32,12 @@ pub enum Situation {
     WrongStates,
     /// The wall clocks of a majority become wrong, and are set right.
     WrongMajorities,
+    /// The nodes have a witness with faults of its own, and most clusters begin as pairs.
+    Witness,
 }
 
 /// All situations, with their names on the command line.
-const ALL: [(&str, Situation); 10] = [
+const ALL: [(&str, Situation); 11] = [
     ("slow-syncs", Situation::SlowSyncs),
     ("segments", Situation::Segments),
     ("read-errors", Situation::ReadErrors),
@@ -46,6 +48,7 @@ const ALL: [(&str, Situation); 10] = [
     ("wrong-clocks-in-changes", Situation::WrongClocksInChanges),
     ("wrong-states", Situation::WrongStates),
     ("wrong-majorities", Situation::WrongMajorities),
+    ("witness", Situation::Witness),
 ];
 
 /// A set of situations.
@@ -58,8 +61,8 @@ impl Situations {
     /// Every situation.
     pub const ALL: Self = Self((1 << ALL.len()) - 1);
     /// The situations that runs draw from by default. One in which nodes have a known bug can be
-    /// left out here.
-    pub const DEFAULT: Self = Self::ALL;
+    /// left out here. The witness has runs of its own.
+    pub const DEFAULT: Self = Self(Self::ALL.0 & !Self::NONE.with(Situation::Witness).0);
 
     /// Returns this set with one more situation.
     #[must_use]
@@ -75,19 +78,21 @@ impl Situations {
 
     /// Draws the situations of one run: none for a third of the seeds, one for another third, and
     /// about half of this set for the rest. In addition, states are corrupted in a quarter of the
-    /// runs whose nodes compare them.
+    /// runs whose nodes compare them. A witness in this set is in all runs.
     pub(super) fn draw(self, seed: u64, compares_states: bool) -> Self {
         // A separate generator, so that another set of situations does not change the other random
         // numbers of a run.
         let mut rng = Rng::with_seed(!seed);
-        let of_all_levels = |it: &Situation| self.contains(*it) && *it != Situation::WrongStates;
+        let of_all_levels =
+            |it: &Situation| self.contains(*it) && !matches!(it, Situation::WrongStates | Situation::Witness);
         let members: Vec<_> = ALL.into_iter().map(|(_, situation)| situation).filter(of_all_levels).collect();
         let drawn: Vec<_> = match rng.u8(..3) {
             0 => Vec::new(),
             1 => rng.choice(members).into_iter().collect(),
             _ => members.into_iter().filter(|_| rng.bool()).collect(),
         };
-        let drawn = drawn.into_iter().fold(Self::NONE, Self::with);
+        let witness = self.contains(Situation::Witness).then_some(Situation::Witness);
+        let drawn = drawn.into_iter().chain(witness).fold(Self::NONE, Self::with);
         let has_wrong_states = compares_states && self.contains(Situation::WrongStates) && rng.u8(..4) == 0;
         if has_wrong_states { drawn.with(Situation::WrongStates) } else { drawn }
     }

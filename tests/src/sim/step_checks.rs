@@ -3,6 +3,7 @@
 use amaters_cluster_core::{Input, NodeId, Operation, Term, Timestamp};
 
 use super::CheckResult;
+use super::checker::SafetyChecker;
 use super::coverage::RarePath;
 use super::request_checker::RequestChecker;
 use super::simulation::Simulation;
@@ -47,6 +48,12 @@ impl Simulation<'_> {
             is_elected && self.ids.iter().all(|id| self.slow_disks.contains(*id)),
             RarePath::ElectionsOnSlowDisks,
         );
+        if self.witness.is_some() {
+            if is_elected {
+                SafetyChecker::check_election(&self.cluster, id, &mut self.coverage)?;
+            }
+            self.checker.check_witness(&self.cluster)?;
+        }
         self.update_returning_nodes();
         self.correct_wall_clocks();
         let now = self.cluster.now.unwrap_or_default().as_millis();
@@ -64,6 +71,16 @@ impl Simulation<'_> {
         self.request_checker.check_applied_answered()?;
         self.restart_after_lost_state(&events)?;
         self.upgrade_unsupported(id)
+    }
+
+    /// Checks the object after a write of a node has reached the witness.
+    pub(super) fn check_object(&mut self, id: NodeId) -> CheckResult {
+        if self.clients_only {
+            return Ok(());
+        }
+        let Some(record) = self.witness_checker.check(&self.cluster, &mut self.coverage)? else { return Ok(()) };
+        self.trace.detail(|| format!("a write of node {id} lands: {record:?}"));
+        self.checker.check_witness(&self.cluster)
     }
 
     fn check_event(&mut self, event: &NodeEvent, term: Term) -> CheckResult {

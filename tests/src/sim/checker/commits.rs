@@ -86,7 +86,9 @@ impl SafetyChecker {
             };
             let mut copies: Vec<usize> = half.voters.keys().map(copies_of).collect();
             copies.sort_unstable();
-            let on_majority = copies[(copies.len() - 1) / 2];
+            // The witness's copy is that of a voter. `check_witness` checks that it knows which one.
+            let has_witness = copies.len() == 2 && half.witness().is_some();
+            let on_majority = copies[if has_witness { 1 } else { (copies.len() - 1) / 2 }];
             if let Some(Committed { entry, .. }) = self.committed.get(on_majority) {
                 let voters: Vec<_> = half.voters.keys().map(ToString::to_string).collect();
                 return Err(format!(

@@ -30,12 +30,15 @@ pub(super) fn check_configuration_change(
     let (from, to) = (before.latest(), next.latest());
     let fits = match (before.outgoing(), next.outgoing()) {
         (None, None) if from.voters.is_empty() => true, // the first one
-        (None, None) => from.voters == to.voters && from.directories == to.directories,
+        (None, None) => {
+            from.voters == to.voters && from.voters.keys().all(|id| from.directory_of(*id) == to.directory_of(*id))
+        }
         (None, Some(old)) => from == old,
         (Some(_), None) => (&from.voters, &from.learners) == (&to.voters, &to.learners),
         (Some(_), Some(_)) => false,
     };
-    if !fits {
+    let keeps_witness = before.outgoing().or(next.outgoing()).is_none() || from.witness() == to.witness();
+    if !fits || !keeps_witness {
         return Err(format!(
             "configuration {} is committed after {}, which does not lead there",
             next.version(),

@@ -123,11 +123,24 @@ pub enum RarePath {
     RefusedForState,
     SnapshotsAsked,
     WrongMajorities,
+    ElectionsByWitness,
+    JointElectionsByWitness,
+    Holds,
+    Releases,
+    NewObjects,
+    LateWitnessWrites,
+    StaleWitnessReads,
+    WitnessLosses,
+    WitnessOutages,
+    ObjectsDeleted,
+    ObjectsReplaced,
+    LostInPairs,
+    Failovers,
 }
 
 impl RarePath {
     /// All paths.
-    pub const ALL: [Self; 116] = [
+    pub const ALL: [Self; 129] = [
         Self::Candidacies,
         Self::Elections,
         Self::SteppedDown,
@@ -244,10 +257,24 @@ impl RarePath {
         Self::RefusedForState,
         Self::SnapshotsAsked,
         Self::WrongMajorities,
+        Self::ElectionsByWitness,
+        Self::JointElectionsByWitness,
+        Self::Holds,
+        Self::Releases,
+        Self::NewObjects,
+        Self::LateWitnessWrites,
+        Self::StaleWitnessReads,
+        Self::WitnessLosses,
+        Self::WitnessOutages,
+        Self::ObjectsDeleted,
+        Self::ObjectsReplaced,
+        Self::LostInPairs,
+        Self::Failovers,
     ];
 
     /// Returns the situation that a path needs, if it needs one.
-    pub(super) fn situation(self) -> Option<Situation> {
+    #[must_use]
+    pub fn situation(self) -> Option<Situation> {
         match self {
             Self::SlowSyncs | Self::ElectionsOnSlowDisks => Some(Situation::SlowSyncs),
             Self::DroppedSegments | Self::SegmentsFromReplacedTail => Some(Situation::Segments),
@@ -263,6 +290,19 @@ impl RarePath {
             | Self::StatesReplaced
             | Self::RefusedForState
             | Self::SnapshotsAsked => Some(Situation::WrongStates),
+            Self::ElectionsByWitness
+            | Self::JointElectionsByWitness
+            | Self::Holds
+            | Self::Releases
+            | Self::NewObjects
+            | Self::LateWitnessWrites
+            | Self::StaleWitnessReads
+            | Self::WitnessLosses
+            | Self::WitnessOutages
+            | Self::ObjectsDeleted
+            | Self::ObjectsReplaced
+            | Self::LostInPairs
+            | Self::Failovers => Some(Situation::Witness),
             _ => None,
         }
     }

@@ -1,0 +1,294 @@
+//! A pair with a witness: late and lost writes, stale reads, lost answers, outages, objects that
+//! are deleted or replaced, and nodes that start without the witness.
+
+use std::time::Duration;
+
+use amaters_cluster_core::witness::WitnessRecord;
+use amaters_cluster_core::{ConfigState, EntryId, NodeId, SUPPORTED_LEVEL, Term, WitnessState};
+
+use super::CheckResult;
+use super::coverage::RarePath;
+use super::liveness::ELECTION;
+use super::random::Rng;
+use super::simulation::Simulation;
+use super::situations::Situation;
+use crate::cluster::{RequestOutcome, WitnessSettings};
+
+/// The longest time after the crash of a node until the other one has committed a write, in
+/// milliseconds.
+const FAILOVER: u32 = 2000;
+
+/// The witness of a run.
+pub(super) struct WitnessFaults {
+    settings: WitnessSettings,
+    /// Whether nodes sometimes start without the witness.
+    is_optional: bool,
+    profile: Profile,
+}
+
+/// The probabilities for the next steps, in percent.
+#[derive(Clone, Copy, Debug, Default)]
+struct Profile {
+    /// That a request takes its next step, in each step of the run.
+    progress: u8,
+    /// That a request ends before its write has landed.
+    late: u8,
+    /// That a write or an answer is lost.
+    lost: u8,
+    stale: u8,
+    /// That an outage begins, or an operator changes the object, in ten steps of the run.
+    outages: u8,
+    changes: u8,
+    /// That a long time passes, in which the nodes act on the faults so far.
+    waits: u8,
+}
+
+impl Simulation<'_> {
+    /// Gives all nodes a witness, if the run is in that situation. In most runs they set it up
+    /// before the faults begin.
+    pub(super) fn set_up_witness(&mut self) -> CheckResult {
+        if !self.situations.contains(Situation::Witness) {
+            return Ok(());
+        }
+        let mut one_of = |choices: [u64; 3]| Duration::from_millis(choices[self.rng.usize(..3)]);
+        let settings = WitnessSettings { delay: one_of([1, 400, 1000]), second: one_of([10, 30, 100]) };
+        let is_optional = self.rng.u8(..8) == 0;
+        self.witness = Some(WitnessFaults { settings, is_optional, profile: Profile::default() });
+        self.trace_step(|| format!("{settings:?}, optional: {is_optional}"));
+        for id in self.ids.clone() {
+            self.cluster.restart_with(id, Some(settings));
+        }
+        let steps = if self.rng.u8(..8) == 0 { 0 } else { 100 };
+        for _ in 0..steps {
+            if self.is_witness_ready() {
+                break;
+            }
+            self.simulate_step()?;
+        }
+        Ok(())
+    }
+
+    /// Draws new probabilities, for a new fault profile.
+    pub(super) fn draw_witness_faults(&mut self) {
+        let Some(witness) = &mut self.witness else { return };
+        witness.profile = Profile::draw(&mut self.rng);
+        self.trace.step(|| format!("{:?}", witness.profile));
+    }
+
+    /// May take the witness away from a node before it starts, or give it back.
+    pub(super) fn choose_witness(&mut self, id: NodeId) {
+        let Some(witness) = &self.witness else { return };
+        let lacks_it = witness.is_optional && self.rng.u8(..3) == 0;
+        self.cluster.member_mut(id).witness = (!lacks_it).then_some(witness.settings);
+    }
+
+    /// Lets things happen at the witness, besides a step of the run.
+    pub(super) fn step_witness(&mut self) -> CheckResult {
+        let Some(WitnessFaults { profile, .. }) = self.witness else { return Ok(()) };
+        if self.rng.u8(..10) == 0 {
+            let goes_on = if self.cluster.witness.outage.is_some() { 70 } else { profile.outages };
+            self.cluster.witness.outage = self.happens(goes_on).then(|| "no route to host".to_owned());
+            if self.happens(profile.changes) && !self.has_returning_nodes() {
+                self.change_object();
+            }
+        }
+        if self.happens(profile.waits) {
+            self.wait_for_witness(profile)?;
+        }
+        if self.happens(profile.progress) { self.advance_request(profile) } else { Ok(()) }
+    }
+
+    /// Lets up to a second pass, in which nodes and links work as far as they are up, and the
+    /// witness has its faults.
+    fn wait_for_witness(&mut self, profile: Profile) -> CheckResult {
+        for _ in 0..self.rng.u8(..20) {
+            self.pass_time()?;
+            for _ in 0..3 {
+                self.complete()?;
+                self.sync_slow_disks()?;
+                self.send_over_slow_links()?;
+                for _ in 0..self.cluster.pool().len().min(8) {
+                    if !self.cluster.pool().is_empty() {
+                        self.deliver_at(0, 0.0)?;
+                    }
+                }
+                if self.happens(profile.progress) {
+                    self.advance_request(profile)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn happens(&mut self, percent: u8) -> bool {
+        self.rng.u8(..100) < percent
+    }
+
+    /// Lets a random request take its next step.
+    fn advance_request(&mut self, profile: Profile) -> CheckResult {
+        if self.cluster.witness.calls.is_empty() {
+            return Ok(());
+        }
+        let position = self.rng.usize(..self.cluster.witness.calls.len());
+        let call = self.cluster.witness.calls[position].clone();
+        if call.number.is_none() && self.rng.u8(..10) > 0 {
+            return Ok(()); // a late write takes its time
+        }
+        if self.happens(profile.lost) {
+            self.coverage.hit(RarePath::WitnessLosses);
+            self.cluster.witness.calls.remove(position);
+        } else if call.answer.is_some() {
+            self.trace.detail(|| format!("node {} gets the answer to request {:?}", call.node, call.number));
+            self.cluster.answer_request(position);
+            return self.after_input(call.node, self.fault_profile.bursts);
+        } else if call.write.is_some() && (call.number.is_none() || !self.happens(profile.late)) {
+            let has_landed = self.cluster.land(position);
+            self.coverage.hit_if(has_landed && call.number.is_none(), RarePath::LateWitnessWrites);
+            return self.check_object(call.node);
+        } else {
+            // A node that finds no object draws another id, which the only disk of a pair can't commit.
+            let is_stale = self.happens(profile.stale) && !self.has_returning_nodes();
+            self.coverage.hit_if(is_stale, RarePath::StaleWitnessReads);
+            self.coverage.hit_if(self.cluster.witness.outage.is_some(), RarePath::WitnessOutages);
+            let age = if is_stale { self.rng.usize(1..=2) } else { 0 };
+            self.trace.detail(|| format!("request {:?} of node {} reads at age {age}", call.number, call.node));
+            self.cluster.read_object(position, age);
+        }
+        Ok(())
+    }
+
+    /// Deletes the object, or puts one with another id in its place: of this cluster, or of another.
+    fn change_object(&mut self) {
+        let other = self.cluster.witness.record().filter(|_| self.rng.bool()).map(|mut record| {
+            let half = if self.rng.bool() { 0 } else { 8 };
+            record.id[half..half + 8].copy_from_slice(&self.rng.u64(..).to_le_bytes());
+            WitnessRecord { holder: NodeId::NONE, term: Term::NONE, last: EntryId::default(), ..record }
+        });
+        self.coverage.hit(if other.is_some() { RarePath::ObjectsReplaced } else { RarePath::ObjectsDeleted });
+        self.trace.detail(|| format!("an operator changes the object to {other:?}"));
+        self.cluster.witness.put(other.map(|record| record.encode()));
+        self.witness_checker.skip_changes(&self.cluster);
+    }
+
+    /// Whether the other voter of a pair can go on with the witness if this one loses its disk.
+    pub(super) fn witness_covers_loss(&self, id: NodeId) -> bool {
+        let (Some(witness), ConfigState::Stable(pair)) = (&self.witness, self.checker.latest_configuration()) else {
+            return false;
+        };
+        let store = &self.cluster.witness;
+        let others: Vec<_> = pair.voters.keys().filter(|voter| **voter != id).collect();
+        let (&[&other], 2, Some(record)) = (&others[..], pair.voters.len(), store.record()) else { return false };
+        let has_last = record.holder.is_none() && self.cluster.member(other).disk.durable().holds(record.last);
+        !witness.is_optional
+            && self.cluster.member(id).config.voters.len() != 1
+            && !self.has_returning_nodes()
+            && !self.checker.has_open_configurations()
+            && pair.witness() == Some(record.id)
+            && (record.holder == other || has_last)
+            && store.calls.iter().all(|call| call.node == other && call.answer.is_none())
+            && self
+                .cluster
+                .witness_status(other)
+                .is_none_or(|it| matches!(it.state, WitnessState::Ready | WitnessState::Alone) && it.error.is_none())
+    }
+}
+
+// Liveness.
+impl Simulation<'_> {
+    /// Ends the faults of the witness, and gives it to all nodes.
+    pub(super) fn mend_witness(&mut self) -> CheckResult {
+        let Some(witness) = &mut self.witness else { return Ok(()) };
+        witness.is_optional = false;
+        self.cluster.witness.outage = None;
+        for id in self.ids.clone() {
+            if self.cluster.member(id).witness.is_none() && self.cluster.node(id).is_some() {
+                self.crash(id);
+                self.restart(id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a healthy pair sends no write, and that it goes on when either node crashes.
+    pub(super) fn check_failovers(&mut self) -> CheckResult {
+        let Some(WitnessFaults { settings, .. }) = self.witness else { return Ok(()) };
+        let (mut voters, config) = (self.voters(), self.checker.latest_configuration().latest());
+        if voters.len() != 2 || config.level < SUPPORTED_LEVEL {
+            return Ok(());
+        }
+        if self.cluster.witness.record().is_some_and(|record| record.id[..8] != config.cluster.0[..8]) {
+            self.cluster.witness.put(None); // no node replaces the object of another cluster
+        }
+        // The leader finds a changed object after a minute, and may wait another one for a new id.
+        let watch = 140 * u32::try_from(settings.second.as_millis()).expect("it is short");
+        self.rng.shuffle(&mut voters);
+        for (victim, survivor) in [(voters[0], voters[1]), (voters[1], voters[0])] {
+            self.wait_for("the witness to be ready", ELECTION + watch, |simulation| simulation.is_witness_ready())?;
+            self.check_no_writes(survivor)?;
+            self.wait_for("the witness to be ready", ELECTION + watch, |simulation| simulation.is_witness_ready())?;
+            self.crash(victim);
+            self.wait_for_write_at(survivor)?;
+            self.coverage.hit(RarePath::Failovers);
+            self.restart(victim)?;
+        }
+        self.wait_for("all members to follow one leader", ELECTION, Self::has_one_leader)
+    }
+
+    fn check_no_writes(&mut self, id: NodeId) -> CheckResult {
+        let before = self.cluster.witness.writes;
+        self.propose_at(id, 8, 0.0)?;
+        (0..3).try_for_each(|_| self.pause())?;
+        if self.cluster.witness.writes == before || self.has_slow_hardware() {
+            return Ok(());
+        }
+        Err("a healthy pair has sent a write to its witness".to_owned())
+    }
+
+    /// Writes at a node, again after each failure, until a write is applied.
+    fn wait_for_write_at(&mut self, id: NodeId) -> CheckResult {
+        let allowed = self.allowed_time(FAILOVER);
+        let mut token = None;
+        for _ in 0..allowed / 10 {
+            match token.map(|token| self.cluster.outcome(token)) {
+                Some(Some(RequestOutcome::Applied(_))) => return Ok(()),
+                Some(None) => {}
+                None | Some(Some(_)) => {
+                    token = Some(self.cluster.next_request_token());
+                    self.propose_at(id, 8, 0.0)?;
+                }
+            }
+            self.trace_step(|| format!("  mended  for a write at node {id} alone"));
+            self.simulate_step()?;
+        }
+        Err(format!("liveness: waited {allowed} ms for a write at node {id}, with the witness up"))
+    }
+
+    /// Whether both voters say that the witness is ready, and it is.
+    fn is_witness_ready(&self) -> bool {
+        let (store, named) = (&self.cluster.witness, self.checker.latest_configuration().latest().witness());
+        let says_so = |id: &NodeId| self.cluster.witness_status(*id).is_some_and(|it| it.state == WitnessState::Ready);
+        let has_last = |id: &NodeId, last| {
+            let member = self.cluster.member(*id);
+            member.disk.durable().holds(last)
+        };
+        let voters = self.voters();
+        store.record().is_some_and(|record| {
+            Some(record.id) == named && record.holder.is_none() && voters.iter().all(|id| has_last(id, record.last))
+        }) && voters.iter().all(says_so)
+    }
+}
+
+impl Profile {
+    fn draw(rng: &mut Rng) -> Self {
+        let mut one_of = |choices: &[u8]| choices[rng.usize(..choices.len())];
+        Self {
+            progress: one_of(&[10, 40, 100, 100]),
+            late: one_of(&[0, 20, 50]),
+            lost: one_of(&[0, 0, 10]),
+            stale: one_of(&[0, 0, 10, 40]),
+            outages: one_of(&[0, 0, 0, 10]),
+            changes: one_of(&[0, 0, 0, 0, 0, 10]),
+            waits: one_of(&[1, 3, 8]),
+        }
+    }
+}
