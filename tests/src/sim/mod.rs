@@ -251,7 +251,7 @@ impl RunSettings {
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         let has_wrong_states = self.situations.is_some_and(|it| it.contains(Situation::WrongStates));
-        let is_new = has_wrong_states || self.seed / 64 % 2 == 1 || self.has_witness() && self.seed % 7 > 0;
+        let is_new = has_wrong_states || self.seed / 64 % 2 == 1 || self.has_witness() && !self.seed.is_multiple_of(7);
         self.level.unwrap_or(if is_new { SUPPORTED_LEVEL } else { OLD_LEVEL })
     }
 }

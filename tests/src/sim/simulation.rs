@@ -144,9 +144,7 @@ impl<'a> Simulation<'a> {
             witness_checker: WitnessChecker::default(),
             previous_applied_index: LogIndex::NONE,
         };
-        for id in simulation.ids.clone() {
-            simulation.new_clock(id);
-        }
+        simulation.ids.clone().into_iter().for_each(|id| simulation.new_clock(id));
         simulation.upgrades = simulation.rng.u8(..4) == 0 && settings.level() < NEW_LEVEL;
         simulation.request_checker.log_may_be_full = random_settings.is_some();
         simulation.draw_slow_hardware();

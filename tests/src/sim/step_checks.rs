@@ -80,6 +80,7 @@ impl Simulation<'_> {
         }
         let Some(record) = self.witness_checker.check(&self.cluster, &mut self.coverage)? else { return Ok(()) };
         self.trace.detail(|| format!("a write of node {id} lands: {record:?}"));
+        self.checker.check_id(&record)?;
         self.checker.check_witness(&self.cluster)
     }
 

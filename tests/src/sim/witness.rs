@@ -1,22 +1,19 @@
 //! A pair with a witness: late and lost writes, stale reads, lost answers, outages, objects that
 //! are deleted or replaced, and nodes that start without the witness.
 
+mod failovers;
+
 use std::time::Duration;
 
 use amaters_cluster_core::witness::WitnessRecord;
-use amaters_cluster_core::{ConfigState, EntryId, NodeId, SUPPORTED_LEVEL, Term, WitnessState};
+use amaters_cluster_core::{ConfigState, EntryId, NodeId, Term, WitnessState};
 
 use super::CheckResult;
 use super::coverage::RarePath;
-use super::liveness::ELECTION;
 use super::random::Rng;
 use super::simulation::Simulation;
 use super::situations::Situation;
-use crate::cluster::{RequestOutcome, WitnessSettings};
-
-/// The longest time after the crash of a node until the other one has committed a write, in
-/// milliseconds.
-const FAILOVER: u32 = 2000;
+use crate::cluster::WitnessSettings;
 
 /// The witness of a run.
 pub(super) struct WitnessFaults {
@@ -41,6 +38,8 @@ struct Profile {
     changes: u8,
     /// That a long time passes, in which the nodes act on the faults so far.
     waits: u8,
+    /// That a fault follows at the worst moment: directly after a write, or during a change.
+    aimed: u8,
 }
 
 impl Simulation<'_> {
@@ -103,6 +102,12 @@ impl Simulation<'_> {
     fn wait_for_witness(&mut self, profile: Profile) -> CheckResult {
         for _ in 0..self.rng.u8(..20) {
             self.pass_time()?;
+            match self.rng.u8(..16) {
+                0..4 => self.propose()?,
+                4 => self.read()?,
+                5 if self.spares => self.change_members()?,
+                _ => {}
+            }
             for _ in 0..3 {
                 self.complete()?;
                 self.sync_slow_disks()?;
@@ -110,6 +115,7 @@ impl Simulation<'_> {
                 for _ in 0..self.cluster.pool().len().min(8) {
                     if !self.cluster.pool().is_empty() {
                         self.deliver_at(0, 0.0)?;
+                        self.disturb_change(profile);
                     }
                 }
                 if self.happens(profile.progress) {
@@ -118,6 +124,29 @@ impl Simulation<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Changes the links directly after a write has landed, before any node knows of it.
+    fn disturb_write(&mut self, writer: NodeId) {
+        if self.cluster.witness.record().is_some_and(|record| !record.holder.is_none()) {
+            self.trace.detail(|| "all links work again".to_owned());
+            return self.cluster.heal();
+        }
+        // The other voter may not have the last entry of this release on its disk yet.
+        self.trace.detail(|| format!("node {writer} is cut off, and the other disks stall"));
+        self.cluster.isolate(writer);
+        for id in self.ids.clone() {
+            self.cluster.member_mut(id).disk_stalled |= id != writer;
+        }
+    }
+
+    /// May cut off a node while the voters or their disks change.
+    fn disturb_change(&mut self, profile: Profile) {
+        let is_joint =
+            |id: &NodeId| self.cluster.node(*id).is_some_and(|node| node.configuration().outgoing().is_some());
+        if (self.ids.iter().any(is_joint) || self.has_returning_nodes()) && self.happens(profile.aimed / 10) {
+            self.cut();
+        }
     }
 
     fn happens(&mut self, percent: u8) -> bool {
@@ -144,7 +173,10 @@ impl Simulation<'_> {
         } else if call.write.is_some() && (call.number.is_none() || !self.happens(profile.late)) {
             let has_landed = self.cluster.land(position);
             self.coverage.hit_if(has_landed && call.number.is_none(), RarePath::LateWitnessWrites);
-            return self.check_object(call.node);
+            self.check_object(call.node)?;
+            if has_landed && self.happens(profile.aimed) {
+                self.disturb_write(call.node);
+            }
         } else {
             // A node that finds no object draws another id, which the only disk of a pair can't commit.
             let is_stale = self.happens(profile.stale) && !self.has_returning_nodes();
@@ -193,91 +225,6 @@ impl Simulation<'_> {
     }
 }
 
-// Liveness.
-impl Simulation<'_> {
-    /// Ends the faults of the witness, and gives it to all nodes.
-    pub(super) fn mend_witness(&mut self) -> CheckResult {
-        let Some(witness) = &mut self.witness else { return Ok(()) };
-        witness.is_optional = false;
-        self.cluster.witness.outage = None;
-        for id in self.ids.clone() {
-            if self.cluster.member(id).witness.is_none() && self.cluster.node(id).is_some() {
-                self.crash(id);
-                self.restart(id)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that a healthy pair sends no write, and that it goes on when either node crashes.
-    pub(super) fn check_failovers(&mut self) -> CheckResult {
-        let Some(WitnessFaults { settings, .. }) = self.witness else { return Ok(()) };
-        let (mut voters, config) = (self.voters(), self.checker.latest_configuration().latest());
-        if voters.len() != 2 || config.level < SUPPORTED_LEVEL {
-            return Ok(());
-        }
-        if self.cluster.witness.record().is_some_and(|record| record.id[..8] != config.cluster.0[..8]) {
-            self.cluster.witness.put(None); // no node replaces the object of another cluster
-        }
-        // The leader finds a changed object after a minute, and may wait another one for a new id.
-        let watch = 140 * u32::try_from(settings.second.as_millis()).expect("it is short");
-        self.rng.shuffle(&mut voters);
-        for (victim, survivor) in [(voters[0], voters[1]), (voters[1], voters[0])] {
-            self.wait_for("the witness to be ready", ELECTION + watch, |simulation| simulation.is_witness_ready())?;
-            self.check_no_writes(survivor)?;
-            self.wait_for("the witness to be ready", ELECTION + watch, |simulation| simulation.is_witness_ready())?;
-            self.crash(victim);
-            self.wait_for_write_at(survivor)?;
-            self.coverage.hit(RarePath::Failovers);
-            self.restart(victim)?;
-        }
-        self.wait_for("all members to follow one leader", ELECTION, Self::has_one_leader)
-    }
-
-    fn check_no_writes(&mut self, id: NodeId) -> CheckResult {
-        let before = self.cluster.witness.writes;
-        self.propose_at(id, 8, 0.0)?;
-        (0..3).try_for_each(|_| self.pause())?;
-        if self.cluster.witness.writes == before || self.has_slow_hardware() {
-            return Ok(());
-        }
-        Err("a healthy pair has sent a write to its witness".to_owned())
-    }
-
-    /// Writes at a node, again after each failure, until a write is applied.
-    fn wait_for_write_at(&mut self, id: NodeId) -> CheckResult {
-        let allowed = self.allowed_time(FAILOVER);
-        let mut token = None;
-        for _ in 0..allowed / 10 {
-            match token.map(|token| self.cluster.outcome(token)) {
-                Some(Some(RequestOutcome::Applied(_))) => return Ok(()),
-                Some(None) => {}
-                None | Some(Some(_)) => {
-                    token = Some(self.cluster.next_request_token());
-                    self.propose_at(id, 8, 0.0)?;
-                }
-            }
-            self.trace_step(|| format!("  mended  for a write at node {id} alone"));
-            self.simulate_step()?;
-        }
-        Err(format!("liveness: waited {allowed} ms for a write at node {id}, with the witness up"))
-    }
-
-    /// Whether both voters say that the witness is ready, and it is.
-    fn is_witness_ready(&self) -> bool {
-        let (store, named) = (&self.cluster.witness, self.checker.latest_configuration().latest().witness());
-        let says_so = |id: &NodeId| self.cluster.witness_status(*id).is_some_and(|it| it.state == WitnessState::Ready);
-        let has_last = |id: &NodeId, last| {
-            let member = self.cluster.member(*id);
-            member.disk.durable().holds(last)
-        };
-        let voters = self.voters();
-        store.record().is_some_and(|record| {
-            Some(record.id) == named && record.holder.is_none() && voters.iter().all(|id| has_last(id, record.last))
-        }) && voters.iter().all(says_so)
-    }
-}
-
 impl Profile {
     fn draw(rng: &mut Rng) -> Self {
         let mut one_of = |choices: &[u8]| choices[rng.usize(..choices.len())];
@@ -288,6 +235,7 @@ impl Profile {
             stale: one_of(&[0, 0, 10, 40]),
             outages: one_of(&[0, 0, 0, 10]),
             changes: one_of(&[0, 0, 0, 0, 0, 10]),
+            aimed: one_of(&[0, 20, 60]),
             waits: one_of(&[1, 3, 8]),
         }
     }

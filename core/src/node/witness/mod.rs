@@ -84,8 +84,8 @@ pub(crate) struct Witness {
     open: Option<(Step, WitnessRecord)>,
     /// This node's last write that it has read back.
     confirmed: Option<WitnessRecord>,
-    /// Whether the cluster stood still at the last tick, until a vote or a hold.
-    is_urgent: bool,
+    /// The step that was needed at the last tick.
+    step: Option<Step>,
     /// Whether the object has changed while this node acted alone, until there is a leader again.
     alarm: bool,
     /// The last state in the node's log, with its node and whether there was an error.
@@ -203,11 +203,10 @@ impl Node {
     /// that is due.
     fn ask_witness(&mut self, witness: &mut Witness, was_read: bool) {
         let step = self.next_step(witness);
-        let is_urgent = matches!(step, Some(Step::Vote | Step::Hold));
-        if is_urgent && !witness.is_urgent {
+        if step.is_some() && step != witness.step {
             witness.exchange.hurry();
         }
-        witness.is_urgent = is_urgent;
+        witness.step = step;
         let is_alone = self.membership.acts_alone();
         let is_in_order = step.is_none() && witness.record().is_some_and(|it| it.holder.is_none() || is_alone);
         match step {
@@ -216,7 +215,7 @@ impl Node {
             _ => {}
         }
         let seconds = match witness.record() {
-            _ if is_urgent => 1,
+            _ if matches!(step, Some(Step::Vote | Step::Hold)) => 1,
             Some(_) if is_alone => CLOSE_WATCH_SECONDS,
             Some(record) if !record.holder.is_none() => RELEASE_WATCH_SECONDS,
             Some(_) if witness.exchange.is_at_rest() => WATCH_SECONDS,

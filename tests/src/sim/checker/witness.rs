@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use amaters_cluster_core::witness::{WitnessId, WitnessRecord};
-use amaters_cluster_core::{ClusterConfig, Node, NodeId, WitnessState};
+use amaters_cluster_core::{ClusterConfig, EntryKind, Node, NodeId, WitnessState};
 
 use super::{SafetyChecker, leader_term};
 use crate::cluster::Cluster;
@@ -63,6 +63,19 @@ impl SafetyChecker {
         pairs.try_for_each(|pair| self.check_refusals(cluster, pair, &record))
     }
 
+    /// A node writes an object only after the configuration with its id was committed on both disks.
+    pub(in crate::sim) fn check_id(&self, record: &WitnessRecord) -> CheckResult {
+        let naming = self.committed.iter().enumerate().find_map(|(position, committed)| match &committed.entry.kind {
+            EntryKind::Configuration(state) if state.latest().witness() == Some(record.id) => Some((position, state)),
+            _ => None,
+        });
+        let is_on_both = naming.is_some_and(|(position, state)| {
+            let lost = |voter: &NodeId| self.lost.get(&(*voter, state.latest().directory_of(*voter))).copied();
+            state.latest().voters.keys().all(|voter| lost(voter).unwrap_or(self.views[voter].durable) > position)
+        });
+        if is_on_both { Ok(()) } else { Err("an object exists before both disks have its id".to_owned()) }
+    }
+
     /// The witness refuses its vote to a voter whose disk lacks a committed entry.
     fn check_refusals(&self, cluster: &Cluster, pair: &ClusterConfig, record: &WitnessRecord) -> CheckResult {
         let Some(last) = self.committed.last().map(|committed| committed.entry.id) else { return Ok(()) };
@@ -78,7 +91,7 @@ impl SafetyChecker {
         Ok(())
     }
 
-    /// A new leader has its own vote and all earlier entries on its disk.
+    /// A new leader has its own vote on its disk, and so all entries that it had before.
     pub(in crate::sim) fn check_election(cluster: &Cluster, id: NodeId, coverage: &mut Coverage) -> CheckResult {
         let Some((node, term)) = cluster.node(id).and_then(|node| Some((node, leader_term(node)?))) else {
             return Ok(());
