@@ -6,7 +6,7 @@ mod failovers;
 use std::time::Duration;
 
 use amaters_cluster_core::witness::WitnessRecord;
-use amaters_cluster_core::{ConfigState, EntryId, NodeId, Term, WitnessState};
+use amaters_cluster_core::{ConfigState, EntryId, Node, NodeId, Term, WitnessState};
 
 use super::CheckResult;
 use super::coverage::RarePath;
@@ -17,7 +17,8 @@ use crate::cluster::WitnessSettings;
 
 /// The witness of a run.
 pub(super) struct WitnessFaults {
-    settings: WitnessSettings,
+    /// The unit of the nodes' times between requests.
+    second: Duration,
     /// Whether nodes sometimes start without the witness.
     is_optional: bool,
     profile: Profile,
@@ -49,13 +50,12 @@ impl Simulation<'_> {
         if !self.situations.contains(Situation::Witness) {
             return Ok(());
         }
-        let mut one_of = |choices: [u64; 3]| Duration::from_millis(choices[self.rng.usize(..3)]);
-        let settings = WitnessSettings { delay: one_of([1, 400, 1000]), second: one_of([10, 30, 100]) };
+        let second = Duration::from_millis([10, 30, 100][self.rng.usize(..3)]);
         let is_optional = self.rng.u8(..8) == 0;
-        self.witness = Some(WitnessFaults { settings, is_optional, profile: Profile::default() });
-        self.trace_step(|| format!("{settings:?}, optional: {is_optional}"));
+        self.witness = Some(WitnessFaults { second, is_optional, profile: Profile::default() });
+        self.trace_step(|| format!("a second of the witness takes {second:?}, optional: {is_optional}"));
         for id in self.ids.clone() {
-            self.cluster.restart_with(id, Some(settings));
+            self.cluster.restart_with(id, Some(WitnessSettings { delay: draw_delay(&mut self.rng), second }));
         }
         let steps = if self.rng.u8(..8) == 0 { 0 } else { 100 };
         for _ in 0..steps {
@@ -78,7 +78,8 @@ impl Simulation<'_> {
     pub(super) fn choose_witness(&mut self, id: NodeId) {
         let Some(witness) = &self.witness else { return };
         let lacks_it = witness.is_optional && self.rng.u8(..3) == 0;
-        self.cluster.member_mut(id).witness = (!lacks_it).then_some(witness.settings);
+        let settings = WitnessSettings { delay: draw_delay(&mut self.rng), second: witness.second };
+        self.cluster.member_mut(id).witness = (!lacks_it).then_some(settings);
     }
 
     /// Lets things happen at the witness, besides a step of the run.
@@ -106,18 +107,14 @@ impl Simulation<'_> {
                 0..4 => self.propose()?,
                 4 => self.read()?,
                 5 if self.spares => self.change_members()?,
+                6..9 if self.happens(profile.aimed) => self.stall_follower_of_holder(),
                 _ => {}
             }
             for _ in 0..3 {
                 self.complete()?;
                 self.sync_slow_disks()?;
                 self.send_over_slow_links()?;
-                for _ in 0..self.cluster.pool().len().min(8) {
-                    if !self.cluster.pool().is_empty() {
-                        self.deliver_at(0, 0.0)?;
-                        self.disturb_change(profile);
-                    }
-                }
+                self.deliver_some(profile)?;
                 if self.happens(profile.progress) {
                     self.advance_request(profile)?;
                 }
@@ -126,17 +123,41 @@ impl Simulation<'_> {
         Ok(())
     }
 
+    fn deliver_some(&mut self, profile: Profile) -> CheckResult {
+        for _ in 0..8 {
+            if !self.cluster.pool().is_empty() {
+                self.deliver_at(0, 0.0)?;
+                self.disturb_change(profile);
+            }
+        }
+        Ok(())
+    }
+
     /// Changes the links directly after a write has landed, before any node knows of it.
-    fn disturb_write(&mut self, writer: NodeId) {
+    fn disturb_write(&mut self, writer: NodeId, profile: Profile) -> CheckResult {
         if self.cluster.witness.record().is_some_and(|record| !record.holder.is_none()) {
             self.trace.detail(|| "all links work again".to_owned());
-            return self.cluster.heal();
+            self.cluster.heal();
+            self.pass_time()?;
+            return self.deliver_some(profile);
         }
         // The other voter may not have the last entry of this release on its disk yet.
-        self.trace.detail(|| format!("node {writer} is cut off, and the other disks stall"));
-        self.cluster.isolate(writer);
-        for id in self.ids.clone() {
-            self.cluster.member_mut(id).disk_stalled |= id != writer;
+        self.trace.detail(|| format!("node {writer} fails"));
+        if self.rng.bool() {
+            self.cluster.isolate(writer);
+        } else {
+            self.crash(writer);
+        }
+        Ok(())
+    }
+
+    /// Stalls the disk of a node that follows the holder, so that it may lag behind a release.
+    fn stall_follower_of_holder(&mut self) {
+        let id = self.random_node();
+        let holder = self.cluster.witness.record().map(|record| record.holder).filter(|holder| !holder.is_none());
+        if holder != Some(id) && holder.is_some() && self.cluster.node(id).map(Node::leader) == holder {
+            self.trace.detail(|| format!("the disk of node {id} stalls"));
+            self.cluster.member_mut(id).disk_stalled = true;
         }
     }
 
@@ -175,7 +196,7 @@ impl Simulation<'_> {
             self.coverage.hit_if(has_landed && call.number.is_none(), RarePath::LateWitnessWrites);
             self.check_object(call.node)?;
             if has_landed && self.happens(profile.aimed) {
-                self.disturb_write(call.node);
+                self.disturb_write(call.node, profile)?;
             }
         } else {
             // A node that finds no object draws another id, which the only disk of a pair can't commit.
@@ -185,6 +206,10 @@ impl Simulation<'_> {
             let age = if is_stale { self.rng.usize(1..=2) } else { 0 };
             self.trace.detail(|| format!("request {:?} of node {} reads at age {age}", call.number, call.node));
             self.cluster.read_object(position, age);
+            if call.write.is_some() && self.happens(profile.aimed) {
+                self.trace.detail(|| format!("node {} is cut off before its write lands", call.node));
+                self.cluster.isolate(call.node);
+            }
         }
         Ok(())
     }
@@ -223,6 +248,11 @@ impl Simulation<'_> {
                 .witness_status(other)
                 .is_none_or(|it| matches!(it.state, WitnessState::Ready | WitnessState::Alone) && it.error.is_none())
     }
+}
+
+/// Draws the delay of one node.
+fn draw_delay(rng: &mut Rng) -> Duration {
+    Duration::from_millis([1, 1, 400, 1000][rng.usize(..4)])
 }
 
 impl Profile {

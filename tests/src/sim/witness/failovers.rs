@@ -30,7 +30,7 @@ impl Simulation<'_> {
 
     /// Checks that a healthy pair sends no write, and that it goes on when either node crashes.
     pub(in crate::sim) fn check_failovers(&mut self) -> CheckResult {
-        let Some(WitnessFaults { settings, .. }) = self.witness else { return Ok(()) };
+        let Some(WitnessFaults { second, .. }) = self.witness else { return Ok(()) };
         let (mut voters, config) = (self.voters(), self.checker.latest_configuration().latest());
         if voters.len() != 2 || config.level < SUPPORTED_LEVEL {
             return Ok(());
@@ -39,7 +39,7 @@ impl Simulation<'_> {
             self.cluster.witness.put(None); // no node replaces the object of another cluster
         }
         // The leader finds a changed object after a minute, and may wait another one for a new id.
-        let watch = 140 * u32::try_from(settings.second.as_millis()).expect("it is short");
+        let watch = 140 * u32::try_from(second.as_millis()).expect("it is short");
         self.rng.shuffle(&mut voters);
         for (victim, survivor) in [(voters[0], voters[1]), (voters[1], voters[0])] {
             self.wait_for("the witness to be ready", ELECTION + watch, |simulation| simulation.is_witness_ready())?;
