@@ -305,6 +305,9 @@ impl Simulation<'_> {
             self.coverage.hit(RarePath::LostWhileFounding);
             self.cluster.drop_messages_from(id);
         }
+        if changes && self.witness.is_some() {
+            self.cluster.drop_messages_from(id); // they may have a configuration that needs this disk
+        }
         self.machines.returning.insert(id);
         self.forget_wrong_state(id);
         self.checker.disk_lost(id, &self.cluster);
@@ -315,6 +318,9 @@ impl Simulation<'_> {
     fn may_lose(&mut self, id: NodeId) -> bool {
         if self.has_change_ahead() {
             return false; // no log names the next voters yet
+        }
+        if self.is_last_founder(id) {
+            return false;
         }
         if self.witness_covers_loss(id) {
             return true;
@@ -348,13 +354,15 @@ impl Simulation<'_> {
     /// A node that has lost its disk counts again once its new directory is in the committed
     /// configuration.
     pub(super) fn update_returning_nodes(&mut self) {
+        // In runs with a witness, voters are so few that each one may be needed for the next change.
+        let may_be_needed = self.witness.is_some() && self.checker.has_open_configurations();
         let Self { machines, checker, cluster, coverage, .. } = self;
         let state = checker.latest_configuration();
         let is_back = |id: &NodeId| {
             let named = state.latest().directory_of(*id);
             let votes_again = !named.is_none() && cluster.member(*id).disk.durable().directory == named;
             // The voters are unknown before the bootstrap, so the node may be one of them.
-            let is_needed = state.is_voter(*id) || state.latest().voters.is_empty();
+            let is_needed = state.is_voter(*id) || state.latest().voters.is_empty() || may_be_needed;
             state.outgoing().is_none() && (votes_again || !is_needed)
         };
         let before = machines.returning.len();

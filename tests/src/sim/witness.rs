@@ -227,6 +227,15 @@ impl Simulation<'_> {
         self.witness_checker.skip_changes(&self.cluster);
     }
 
+    /// Whether this is the only initial member that has a log, in a run with a witness. If it lost
+    /// that, too, the two would bootstrap another cluster.
+    pub(super) fn is_last_founder(&self, id: NodeId) -> bool {
+        let lacks_log =
+            |founder: &NodeId| *founder == id || self.cluster.member(*founder).disk.durable().last().is_none();
+        let founders = &self.cluster.member(id).config.voters;
+        self.witness.is_some() && !founders.is_empty() && founders.iter().all(lacks_log)
+    }
+
     /// Whether the other voter of a pair can go on with the witness if this one loses its disk.
     pub(super) fn witness_covers_loss(&self, id: NodeId) -> bool {
         let (Some(witness), ConfigState::Stable(pair)) = (&self.witness, self.checker.latest_configuration()) else {

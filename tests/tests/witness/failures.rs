@@ -35,6 +35,7 @@ fn either_node_goes_on_with_one_write_and_releases_when_the_other_is_back() {
 
         cluster.restart(victim);
         cluster.run(SECOND * 9);
+        assert!(!logged(&mut cluster).iter().any(|line| line.contains("no node can lead")));
         assert_eq!(line(&cluster, victim), said, "the follower knows it, too");
         wait_until_ready(&mut cluster, SECOND * 4);
         assert_eq!((cluster.member(victim).machine.len(), cluster.witness.writes), (1, 3));

@@ -74,10 +74,12 @@ impl Node {
             return (WitnessState::Alarm, self.other_voter(), None);
         }
         let is_overdue = self.now.since(witness.epoch.1) >= witness.second * SETUP_SECONDS;
-        let is_expected = self.witness_id().is_some() && (is_overdue || leader.is_none());
+        // A node that has just started may read the object before it hears from its leader.
+        let stands_still = leader.is_none() && witness.contact.lost_for(self.now) >= witness.delay;
+        let is_expected = self.witness_id().is_some() && (is_overdue || stands_still);
         match &witness.found {
             Some(Found::Foreign(reason)) => (WitnessState::Foreign, NodeId::NONE, Some(reason)),
-            Some(Found::Named(record, _)) if leader.is_none() && self.is_behind(record) => {
+            Some(Found::Named(record, _)) if stands_still && self.is_behind(record) => {
                 let node = if record.is_held_against(self.config.id) { record.holder } else { self.other_voter() };
                 (WitnessState::Behind, node, None)
             }
