@@ -1,18 +1,18 @@
 //! The latest changes, for clients that watch keys.
 //!
 //! They exist only in memory. Once the oldest are discarded, a request for changes since then
-//! fails, and the client reads the keys again. Values share memory with the command or the map
-//! where that saves a copy.
+//! fails, and the client reads the keys again. Long values share memory with the map.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::Range;
 
 use amaters_cluster_core::{LogIndex, Timestamp};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes as Slice;
 
+use super::change_texts::{ChangeTexts, TextPlace};
 use super::databases::{Database, DatabaseSet};
+use super::value::NewValue;
 use super::{Failure, MAX_ANSWER_BYTES, conversions};
 
 /// Maximum number of changes kept. Older ones are discarded.
@@ -128,8 +128,7 @@ pub(super) struct ChangeHistory {
     bytes: usize,
     /// Changes up to this entry may have been discarded. Requests for them fail.
     forgotten: LogIndex,
-    /// The command being applied. Keys and values of its changes are mostly slices of it.
-    command: Bytes,
+    texts: ChangeTexts,
 }
 
 /// An owned [`Change`].
@@ -138,14 +137,34 @@ struct OwnedChange {
     database: Database,
     index: LogIndex,
     event: Event,
-    key: Bytes,
-    value: Option<Bytes>,
+    /// The key, followed by the value if that is short.
+    text: TextPlace,
+    value: ChangedValue,
     expires: Timestamp,
+}
+
+#[derive(Clone, Debug)]
+enum ChangedValue {
+    None,
+    /// The length of the value at the end of the text.
+    Short(usize),
+    Long(Box<Bytes>),
 }
 
 impl OwnedChange {
     fn bytes(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+        self.text.len() + if let ChangedValue::Long(value) = &self.value { value.len() } else { 0 }
+    }
+
+    fn borrowed<'a>(&'a self, texts: &'a ChangeTexts) -> Change<'a> {
+        let text = texts.get(self.text);
+        let (key, value) = match &self.value {
+            ChangedValue::None => (text, None),
+            ChangedValue::Short(length) => (&text[..text.len() - length], Some(&text[text.len() - length..])),
+            ChangedValue::Long(value) => (text, Some(&value[..])),
+        };
+        let Self { index, event, expires, .. } = *self;
+        Change { index, event, key: Slice::new(key), value: value.map(Slice::new), expires }
     }
 }
 
@@ -155,26 +174,21 @@ impl ChangeHistory {
         Self { forgotten, ..Self::default() }
     }
 
-    /// Remembers the command whose changes follow, so that their keys and values can be slices of
-    /// it.
-    pub(super) fn begin(&mut self, command: &Bytes) {
-        self.command = command.clone();
-    }
-
     pub(super) fn add(
         &mut self,
         database: Database,
         index: LogIndex,
         event: Event,
         key: &[u8],
-        value: Option<Bytes>,
+        value: Option<&NewValue<'_>>,
         expires: Timestamp,
     ) {
-        // A value that is a slice of the command keeps it in memory, and then the key can, too.
-        let keeps_command = value.as_ref().is_some_and(|value| !value.is_empty() && self.place_of(value).is_some());
-        let shared = if keeps_command { self.place_of(key) } else { None };
-        let key = shared.map_or_else(|| self.share(key), |place| self.command.slice(place));
-        let change = OwnedChange { database, index, event, key, value, expires };
+        let (short, value) = match value {
+            None => (&[][..], ChangedValue::None),
+            Some(NewValue::Long(value)) => (&[][..], ChangedValue::Long(Box::new(value.bytes().clone()))),
+            Some(NewValue::Short(value)) => (&value[..], ChangedValue::Short(value.len())),
+        };
+        let change = OwnedChange { database, index, event, text: self.texts.push(key, short), value, expires };
         self.bytes += change.bytes();
         self.last.push_back(change);
         while (self.last.len() > MAX_CHANGES || self.bytes > MAX_CHANGES_BYTES)
@@ -182,20 +196,8 @@ impl ChangeHistory {
         {
             self.bytes -= oldest.bytes();
             self.forgotten = oldest.index;
+            self.texts.forget_before(oldest.text);
         }
-    }
-
-    /// A slice of the command without a copy, unless that would keep a much larger command in
-    /// memory.
-    pub(super) fn share(&self, part: &[u8]) -> Bytes {
-        let place = self.place_of(part).filter(|_| self.command.len() <= part.len() * 2 + 64);
-        place.map_or_else(|| Bytes::copy_from_slice(part), |place| self.command.slice(place))
-    }
-
-    /// Where the command contains this slice; `None` if it is not a part of it.
-    fn place_of(&self, part: &[u8]) -> Option<Range<usize>> {
-        let from = (part.as_ptr() as usize).checked_sub(self.command.as_ptr() as usize)?;
-        (from + part.len() <= self.command.len()).then_some(from..from + part.len())
     }
 
     /// Changes after entry `after` of the wanted keys. Also returns the entry up to which the
@@ -219,10 +221,9 @@ impl ChangeHistory {
             }
             covered = it.index;
             work += 1 + filter.lengths.len();
-            if filter.databases.contains(it.database) && (it.event.is_of_all_keys() || filter.has(&it.key)) {
+            let change = it.borrowed(&self.texts);
+            if filter.databases.contains(it.database) && (it.event.is_of_all_keys() || filter.has(change.key)) {
                 bytes += it.bytes() + CHANGE_BYTES;
-                let (key, value) = (Slice::new(&it.key), it.value.as_deref().map(Slice::new));
-                let change = Change { index: it.index, event: it.event, key, value, expires: it.expires };
                 changes.push((it.database, change));
             }
         }

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::digest::{Digest, PartHash};
-use super::table::{Entry, Key, Table};
+use super::entry::Entry;
+use super::table::{Key, Table};
 
 /// First byte of a command or query of a database other than 0. The number of the database follows,
 /// then the command or query with its own first byte.
@@ -218,7 +219,7 @@ impl Databases {
         &mut self,
         database: Database,
         room: usize,
-        give: impl FnMut(&[u8], &Entry) -> usize,
+        give: impl FnMut(&[u8], Entry<'_>) -> usize,
     ) -> bool {
         // The database may have been exchanged since the capture, and have another number now.
         let captured = self.tables_mut().find(|(_, table)| table.captured_as() == Some(database));

@@ -13,7 +13,7 @@ use amaters_cluster_core::{FencingToken, LogIndex, StateDigest, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::databases::Database;
-use super::table::Entry;
+use super::entry::{Entry, StoredEntry};
 
 /// Sum of the hashes of parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,14 +56,15 @@ pub(super) struct PartHash(u128);
 
 impl PartHash {
     /// Takes the key's hash, since callers need it twice when they replace an entry.
-    pub(super) fn entry(key: u128, entry: &Entry) -> Self {
-        Self::entry_parts(key, entry.value.hash(), entry.changed, entry.expires)
+    pub(super) fn entry(key: u128, stored: &StoredEntry) -> Self {
+        let Entry { changed, expires, .. } = stored.entry();
+        Self::entry_parts(key, stored.value_hash(), changed, expires)
     }
 
     /// Like [`PartHash::entry`], but computes the value's hash from its bytes, instead of using the
     /// stored hash of a long value.
-    pub(super) fn entry_as_stored(key: &[u8], entry: &Entry) -> Self {
-        Self::entry_parts(hash(key), hash(&entry.value), entry.changed, entry.expires)
+    pub(super) fn entry_as_stored(key: &[u8], entry: Entry<'_>) -> Self {
+        Self::entry_parts(hash(key), hash(entry.value), entry.changed, entry.expires)
     }
 
     pub(super) fn entry_parts(key: u128, value: u128, changed: LogIndex, expires: Timestamp) -> Self {

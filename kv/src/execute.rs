@@ -15,7 +15,9 @@ impl KeyValue {
             Write::Set { key, value, condition, get } => {
                 self.set(key, value, &SetOptions { condition, if_equal: None, get, until: Some(Timestamp::NONE) })
             }
-            Write::GetDel { key } => value_reply(self.remove(Event::Del, key).map(|old| old.value).as_deref()).encode(),
+            Write::GetDel { key } => {
+                value_reply(self.remove(Event::Del, key).as_ref().map(|old| old.entry().value)).encode()
+            }
             Write::MSet(pairs) => {
                 self.set_all(&pairs);
                 Reply::Done.encode()

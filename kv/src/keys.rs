@@ -3,8 +3,7 @@
 use super::changes::Event;
 use super::codec::Failure;
 use super::databases::Database;
-use super::table::NewValue;
-use super::value::Value;
+use super::value::NewValue;
 use super::{KeyValue, Slice};
 
 impl KeyValue {
@@ -16,9 +15,10 @@ impl KeyValue {
             return Ok(false);
         }
         if key != to
-            && let Some(entry) = self.remove(Event::RenameFrom, key)
+            && let Some(stored) = self.remove(Event::RenameFrom, key)
         {
-            self.put_value(Event::RenameTo, to, NewValue::Owned(entry.value), entry.expires);
+            let expires = stored.entry().expires;
+            self.put_value(Event::RenameTo, to, stored.into_value(), expires);
         }
         Ok(true)
     }
@@ -29,17 +29,17 @@ impl KeyValue {
         if key == to && database == selected {
             return Err(Failure::SameKey);
         }
-        let Some(entry) = self.live(key).cloned() else { return Ok(false) };
-        self.databases.select(database);
-        let free = replace || self.live(to).is_none();
-        if free {
-            // The copy does not share memory with the original. Otherwise, a node that restored a
-            // snapshot would need more memory than this one.
-            let value = Value::copy_of(&entry.value);
-            self.put_value(Event::CopyTo, to, NewValue::Owned(value), entry.expires);
+        let Some(entry) = self.live(key) else { return Ok(false) };
+        if !replace && self.view_of(database).live(to).is_some() {
+            return Ok(false);
         }
+        // The copy does not share memory with the original. Otherwise, a node that restored a
+        // snapshot would need more memory than this one.
+        let (value, expires) = (NewValue::of(entry.value.to_vec()), entry.expires);
+        self.databases.select(database);
+        self.put_value(Event::CopyTo, to, value, expires);
         self.databases.select(selected);
-        Ok(free)
+        Ok(true)
     }
 
     /// Moves a key to another database.
@@ -52,9 +52,10 @@ impl KeyValue {
             return Ok(false);
         }
         let moved = self.remove(Event::MoveFrom, key);
-        if let Some(entry) = moved {
+        if let Some(stored) = moved {
+            let expires = stored.entry().expires;
             self.databases.select(database);
-            self.put_value(Event::MoveTo, key, NewValue::Owned(entry.value), entry.expires);
+            self.put_value(Event::MoveTo, key, stored.into_value(), expires);
             self.databases.select(selected);
         }
         Ok(true)

@@ -33,6 +33,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one platform"))]
 #![doc = include_str!("format.md")]
 
+mod change_texts;
 mod changes;
 mod codec;
 #[cfg(feature = "component")]
@@ -43,6 +44,7 @@ mod cow_view;
 mod databases;
 mod decimal;
 mod digest;
+mod entry;
 mod execute;
 mod expiries;
 mod fences;
@@ -53,6 +55,7 @@ mod number;
 mod recent_keys;
 mod sharded_map;
 mod snapshot;
+mod sorted_keys;
 mod strings;
 mod table;
 #[cfg(test)]
@@ -89,8 +92,9 @@ pub use serde_bytes::Bytes as Slice;
 pub use snapshot::SnapshotDigest;
 pub use transaction::{MixedTransaction, Outcome, Step, Transaction, Watched};
 
-use table::Entry;
+use entry::Entry;
 use users::StoredUsers;
+use value::{LONG_BYTES, NewValue};
 use view::DatabaseView;
 
 /// The longest key, in bytes.
@@ -142,9 +146,10 @@ impl StateMachine for KeyValue {
     }
 
     fn apply(&mut self, commands: &[Committed]) -> Vec<ApplyResult> {
+        self.prefetch(commands);
         let execute = |it: &Committed| {
             self.advance_time(it.index, it.timestamp);
-            self.write_shared(EntryId { term: it.term, index: it.index }, &it.command)
+            self.write(EntryId { term: it.term, index: it.index }, &it.command)
         };
         commands.iter().map(execute).collect()
     }
@@ -237,7 +242,7 @@ impl StateMachine for KeyValue {
 
     fn restored(&mut self) -> Result<(), RestoreError> {
         let RestoredMetadata { applied, now, recent_keys, users } =
-            self.restore_progress.take().unwrap_or_default().finish(&mut self.databases)?;
+            self.restore_progress.take().unwrap_or_default().finish()?;
         (self.applied, self.now, self.recent_keys, self.changes) =
             (applied, now, recent_keys, ChangeHistory::from(applied));
         self.users.replace(users.0, users.1);
@@ -263,12 +268,7 @@ impl KeyValue {
     /// Applies one encoded [`Write`] or [`Transaction`], and returns its encoded [`Reply`] or
     /// [`Outcome`]. `entry` is its log entry. The log's time does not advance, so no key expires.
     pub fn write(&mut self, entry: EntryId, command: &[u8]) -> Bytes {
-        self.write_shared(entry, &Bytes::copy_from_slice(command))
-    }
-
-    fn write_shared(&mut self, entry: EntryId, command: &Bytes) -> Bytes {
         self.applied = entry.index;
-        self.changes.begin(command);
         let (database, command) = Database::of(command);
         self.databases.select(database);
         match command.first() {
@@ -283,8 +283,18 @@ impl KeyValue {
         if is_text { text_commands::in_words(&reply) } else { reply }
     }
 
+    /// Loads the entries that commands are going to change into the processor's cache. It waits for
+    /// many of them at once, where the commands would wait for one after the other.
+    fn prefetch(&self, commands: &[Committed]) {
+        let [first, _, ..] = commands else { return };
+        let (database, _) = Database::of(&first.command);
+        let short = commands.iter().filter(|it| it.command.len() < LONG_BYTES);
+        let keys = short.map(|it| Database::of(&it.command)).filter(|(other, _)| *other == database);
+        self.databases.get(database).prefetch(keys.filter_map(|(_, command)| Write::decode(command)?.only_key()));
+    }
+
     /// Records a change in the selected database.
-    fn add_change(&mut self, event: Event, key: &[u8], value: Option<Bytes>, expires: Timestamp) {
+    fn add_change(&mut self, event: Event, key: &[u8], value: Option<&NewValue<'_>>, expires: Timestamp) {
         self.changes.add(self.databases.selected(), self.applied, event, key, value, expires);
     }
 
@@ -298,7 +308,7 @@ impl KeyValue {
     }
 
     /// The entry of a key that has not expired.
-    fn live(&self, key: &[u8]) -> Option<&Entry> {
+    fn live(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.view().live(key)
     }
 

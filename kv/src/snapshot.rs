@@ -16,11 +16,10 @@ use serde_bytes::Bytes as Slice;
 
 use super::databases::{Database, Databases};
 use super::digest::{Digest, PartHash, hash};
+use super::entry::Entry;
 use super::fences::Fences;
 use super::recent_keys::{MAX_RECENT_KEYS, RecentKeys};
-use super::table::{Entry, Key};
 use super::users::StoredUsers;
-use super::value::Value;
 use super::{KeyValue, MAX_FENCE_NAME_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, conversions};
 
 #[cfg(test)]
@@ -178,9 +177,9 @@ impl SnapshotCursor {
         loop {
             let room = room.saturating_sub(bytes.len() - 1);
             let ended = databases.walk_captured(self.database, room, |key, entry| {
-                let Entry { changed, expires, .. } = *entry;
+                let Entry { changed, expires, .. } = entry;
                 self.entries.add(PartHash::entry_as_stored(key, entry));
-                let (key, value) = (Slice::new(key), Slice::new(&entry.value));
+                let (key, value) = (Slice::new(key), Slice::new(entry.value));
                 self.given.entries += 1;
                 if expires.is_none() {
                     add(bytes, &SnapshotRecord::Entry { key, value, changed })
@@ -286,8 +285,6 @@ fn records_of(chunk: &[u8]) -> Result<&[u8], RestoreError> {
 /// Progress of restoring a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RestoreProgress {
-    /// Keys of the restored entries of the current database.
-    keys: Vec<Key>,
     database: Database,
     entries: u64,
     fences: u64,
@@ -338,17 +335,16 @@ impl RestoreProgress {
         }
         match *part {
             SnapshotRecord::Entry { key, value, changed } => {
-                self.entry(databases, key, Entry { value: Value::copy_of(value), changed, expires: Timestamp::NONE })?;
+                self.entry(databases, key, Entry { value, changed, expires: Timestamp::NONE })?;
             }
             SnapshotRecord::Expiring { key, value, changed, expires } => {
-                self.entry(databases, key, Entry { value: Value::copy_of(value), changed, expires })?;
+                self.entry(databases, key, Entry { value, changed, expires })?;
             }
             SnapshotRecord::Time { now } => self.now = now,
             SnapshotRecord::Database { database } => {
                 if database <= self.database || self.fences > 0 || !self.recent_keys.is_empty() {
                     return Err("the database is out of order");
                 }
-                databases.get_mut(self.database).finish_restore(std::mem::take(&mut self.keys));
                 self.database = database;
             }
             SnapshotRecord::Swapped { index } => databases.swapped = index,
@@ -381,12 +377,12 @@ impl RestoreProgress {
         Ok(())
     }
 
-    fn entry(&mut self, databases: &mut Databases, key: &[u8], entry: Entry) -> Result<(), &'static str> {
+    fn entry(&mut self, databases: &mut Databases, key: &[u8], entry: Entry<'_>) -> Result<(), &'static str> {
         if key.len() > MAX_KEY_BYTES || entry.value.len() > MAX_VALUE_BYTES {
             return Err("the key or value is too long");
         }
         let table = databases.get_mut(self.database);
-        if self.fences > 0 || !self.recent_keys.is_empty() || !table.push_restored(&mut self.keys, key, entry) {
+        if self.fences > 0 || !self.recent_keys.is_empty() || !table.push_restored(key, entry) {
             return Err("the entry is out of order");
         }
         self.entries += 1;
@@ -401,15 +397,14 @@ impl RestoreProgress {
         RecordCounts { entries: self.entries, fences: self.fences, recent_keys: self.recent_keys.len() as u64 }
     }
 
-    /// Checks that the state is complete, and builds the index of its keys.
-    pub(super) fn finish(self, databases: &mut Databases) -> Result<RestoredMetadata, RestoreError> {
+    /// Checks that the state is complete.
+    pub(super) fn finish(self) -> Result<RestoredMetadata, RestoreError> {
         let Some((applied, forgotten)) = self.end else {
             return Err(RestoreError::new(format!(
                 "the snapshot ends after {}, without the record for the end",
                 self.counts()
             )));
         };
-        databases.get_mut(self.database).finish_restore(self.keys);
         Ok(RestoredMetadata {
             applied,
             now: self.now,

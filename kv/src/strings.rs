@@ -6,7 +6,8 @@ use bytes::Bytes;
 use super::changes::Event;
 use super::codec::{Condition, Failure, Reply};
 use super::decimal::Decimal;
-use super::table::{Entry, NewValue};
+use super::entry::StoredEntry;
+use super::value::NewValue;
 use super::{KeyValue, MAX_VALUE_BYTES, Slice, conversions, count, parse_i64, value_reply};
 
 /// Options of [`KeyValue::set`].
@@ -49,7 +50,7 @@ impl KeyValue {
 
     /// Sets a key to a value from the current command.
     pub(super) fn put(&mut self, event: Event, key: &[u8], value: &[u8], expires: Timestamp) {
-        self.put_value(event, key, NewValue::Borrowed(value), expires);
+        self.put_value(event, key, NewValue::of(value), expires);
     }
 
     pub(super) fn put_value(&mut self, event: Event, key: &[u8], value: NewValue<'_>, expires: Timestamp) {
@@ -57,14 +58,10 @@ impl KeyValue {
         if has_expired_keys {
             self.remove_if_expired(key);
         }
-        let change = match &value {
-            NewValue::Borrowed(value) => self.changes.share(value),
-            NewValue::Owned(value) => value.bytes().clone(),
-        };
+        self.add_change(event, key, Some(&value), expires);
         if self.databases.selected_mut().put(key, value, self.applied, expires) {
             self.recent_keys.add(self.applied, self.databases.selected(), key);
         }
-        self.add_change(event, key, Some(change), expires);
         if has_expired_keys && !expires.is_none() {
             self.remove_some_expired();
         }
@@ -76,7 +73,7 @@ impl KeyValue {
         self.put_value(event, key, value, expires);
     }
 
-    pub(super) fn remove(&mut self, event: Event, key: &[u8]) -> Option<Entry> {
+    pub(super) fn remove(&mut self, event: Event, key: &[u8]) -> Option<StoredEntry> {
         if self.view().has_expired_keys() {
             self.remove_if_expired(key);
         }
@@ -92,14 +89,14 @@ impl KeyValue {
 
     pub(super) fn increment(&mut self, key: &Slice, by: i64) -> Result<i64, Failure> {
         let sum = self.number(key)?.checked_add(by).ok_or(Failure::Overflow)?;
-        self.change(Event::IncrBy, key, NewValue::Borrowed(sum.to_string().as_bytes()));
+        self.change(Event::IncrBy, key, NewValue::of(sum.to_string().as_bytes()));
         Ok(sum)
     }
 
     pub(super) fn increment_by_float(&mut self, key: &Slice, by: &Slice) -> Result<String, Failure> {
         let old = self.value(key).map_or(Ok(Decimal::ZERO), Decimal::parse)?;
         let sum = old.plus(Decimal::parse(by)?)?.to_string();
-        self.change(Event::IncrByFloat, key, NewValue::Borrowed(sum.as_bytes()));
+        self.change(Event::IncrByFloat, key, NewValue::of(sum.as_bytes()));
         Ok(sum)
     }
 
@@ -109,8 +106,8 @@ impl KeyValue {
         if length > MAX_VALUE_BYTES {
             return Reply::Failed(Failure::ValueTooLong { bytes: length as u64 });
         }
-        let new = Bytes::from([old, value].concat());
-        self.change(Event::Append, key, NewValue::Owned(new.into()));
+        let new = [old, value].concat();
+        self.change(Event::Append, key, NewValue::of(new));
         count(length)
     }
 
@@ -129,7 +126,7 @@ impl KeyValue {
         new.extend_from_slice(old);
         new.resize(length, 0);
         new[start..start + part.len()].copy_from_slice(part);
-        self.change(Event::SetRange, key, NewValue::Owned(Bytes::from(new).into()));
+        self.change(Event::SetRange, key, NewValue::of(new));
         count(length)
     }
 }

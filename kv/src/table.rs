@@ -1,6 +1,5 @@
 //! The map itself: a hash table for lookups, and an ordered index for scans.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use amaters_cluster_core::{LogIndex, Timestamp};
@@ -9,38 +8,14 @@ use smallvec::SmallVec;
 use super::cow_view::{self, CowView};
 use super::databases::Database;
 use super::digest::{Digest, PartHash, hash};
+use super::entry::{Entry, StoredEntry};
 use super::expiries::Expiries;
 use super::sharded_map::ShardedMap;
-use super::value::Value;
+use super::sorted_keys::SortedKeys;
+use super::value::NewValue;
 
 /// Short keys are stored inline, which saves a memory access per comparison.
 pub(super) type Key = SmallVec<[u8; 24]>;
-
-/// Value and metadata of a key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Entry {
-    /// Shares memory with the change history and captured states.
-    pub(super) value: Value,
-    /// Log entry that wrote the value or changed its expiry.
-    pub(super) changed: LogIndex,
-    /// Expiry; none if the key does not expire.
-    pub(super) expires: Timestamp,
-}
-
-impl Entry {
-    /// Whether the key has expired.
-    pub(super) fn is_expired(&self, now: Timestamp) -> bool {
-        !self.expires.is_none() && self.expires <= now
-    }
-}
-
-/// A value to be stored in the table.
-pub(super) enum NewValue<'a> {
-    /// Part of a larger buffer: it is copied.
-    Borrowed(&'a [u8]),
-    /// An independent buffer: it is moved.
-    Owned(Value),
-}
 
 /// Tables with at least this many keys are dropped on a thread of their own, which takes about a
 /// second per ten million keys.
@@ -58,7 +33,7 @@ pub(super) struct Table {
     /// Never iterated, since its order differs between nodes.
     values: ShardedMap,
     /// The same keys in order.
-    order: BTreeSet<Key>,
+    order: SortedKeys,
     expiries: Expiries,
     /// Digest of all entries.
     digest: Digest,
@@ -71,7 +46,7 @@ pub(super) struct Table {
 struct CapturedTable {
     /// The number that the database had.
     database: Database,
-    view: CowView<Entry>,
+    view: CowView<StoredEntry>,
     /// The captured table, if all keys were removed since.
     emptied: Option<Table>,
 }
@@ -82,11 +57,16 @@ impl Table {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.order.is_empty()
+        self.len() == 0
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Entry> {
-        self.values.get(key)
+    pub(super) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.values.get(key).map(StoredEntry::entry)
+    }
+
+    /// Loads the entries of keys into the processor's cache.
+    pub(super) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        self.values.prefetch(keys);
     }
 
     pub(super) fn expiries(&self) -> &Expiries {
@@ -103,25 +83,27 @@ impl Table {
         let key_hash = hash(key);
         if let Some(place) = self.values.get_mut(key) {
             self.digest.remove(PartHash::entry(key_hash, place));
-            self.expiries.change(key, place.expires, expires);
+            self.expiries.change(key, place.entry().expires, expires);
             if let Some(view) = view {
-                view.keep(Key::from_slice(key), Some(std::mem::take(place)));
+                view.keep(Key::from_slice(key), Some(place.clone()));
             }
-            overwrite(&mut place.value, value);
-            (place.changed, place.expires) = (changed, expires);
+            place.replace(key, value, changed, expires);
             self.digest.add(PartHash::entry(key_hash, place));
             return false;
         }
         if let Some(view) = view {
             view.keep(Key::from_slice(key), None);
         }
-        self.expiries.change(key, Timestamp::NONE, expires);
-        let key = Key::from_slice(key);
-        self.order.insert(key.clone());
-        let entry = Entry { value: value.into_value(), changed, expires };
-        self.digest.add(PartHash::entry(key_hash, &entry));
-        self.values.insert(key, entry);
+        self.order.insert(key);
+        self.add(key_hash, StoredEntry::new(key, value, changed, expires));
         true
+    }
+
+    /// Adds an entry whose key is new, and in `order` already.
+    fn add(&mut self, key_hash: u128, stored: StoredEntry) {
+        self.expiries.change(stored.key(), Timestamp::NONE, stored.entry().expires);
+        self.digest.add(PartHash::entry(key_hash, &stored));
+        self.values.insert(stored);
     }
 
     /// Changes a key's expiry, if the key exists.
@@ -132,18 +114,15 @@ impl Table {
         }
         let key_hash = hash(key);
         self.digest.remove(PartHash::entry(key_hash, place));
-        self.expiries.change(key, place.expires, expires);
-        (place.changed, place.expires) = (changed, expires);
+        self.expiries.change(key, place.entry().expires, expires);
+        place.set_expiry(changed, expires);
         self.digest.add(PartHash::entry(key_hash, place));
     }
 
     /// Changes a bit of a value as a fault of the memory does.
     #[cfg(test)]
     pub(super) fn flip(&mut self, key: &[u8]) {
-        let value = &mut self.values.get_mut(key).expect("the key exists").value;
-        let mut bytes = value.to_vec();
-        bytes[0] ^= 1;
-        value.replace_bytes(bytes.into());
+        self.values.get_mut(key).expect("the key exists").flip();
     }
 
     /// Removes the key with the earliest expiry, if it has expired.
@@ -153,11 +132,11 @@ impl Table {
         Some(key)
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Entry> {
-        self.order.remove(key);
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<StoredEntry> {
         let old = self.values.remove(key)?;
+        self.order.remove(key);
         self.digest.remove(PartHash::entry(hash(key), &old));
-        self.expiries.change(key, old.expires, Timestamp::NONE);
+        self.expiries.change(key, old.entry().expires, Timestamp::NONE);
         if let Some(view) = self.capture.as_mut().and_then(|capture| capture.view_for(key)) {
             view.keep(Key::from_slice(key), Some(old.clone()));
         }
@@ -195,34 +174,31 @@ impl Table {
 
     /// Visits the next captured entries, as [`cow_view::walk`] does. Without a captured state there
     /// are none.
-    pub(super) fn walk_captured(&mut self, room: usize, give: impl FnMut(&[u8], &Entry) -> usize) -> bool {
+    pub(super) fn walk_captured(&mut self, room: usize, mut give: impl FnMut(&[u8], Entry<'_>) -> usize) -> bool {
         let Some(mut capture) = self.capture.take() else { return true };
         let CapturedTable { view, emptied, .. } = capture.as_mut();
         let table = emptied.as_ref().unwrap_or(self);
         let after = view.visited().cloned();
-        let ended = cow_view::walk(view, table.keys_after(after.as_deref()), |key| table.values.get(key), room, give);
+        let give = |key: &[u8], stored: &StoredEntry| give(key, stored.entry());
+        let ended = cow_view::walk(
+            view,
+            table.prefetched_keys_after(after.as_deref()),
+            |key| table.values.get(key),
+            room,
+            give,
+        );
         self.capture = Some(capture);
         ended
     }
 
-    /// Appends an entry while a snapshot is restored into an empty table. `coming` collects the
-    /// keys for [`Self::finish_restore`]. Returns false if the entry is out of order.
-    pub(super) fn push_restored(&mut self, coming: &mut Vec<Key>, key: &[u8], entry: Entry) -> bool {
-        let fits = coming.last().is_none_or(|last| key > &last[..]);
+    /// Appends an entry while a snapshot is restored into an empty table. Returns false if the entry
+    /// is out of order.
+    pub(super) fn push_restored(&mut self, key: &[u8], Entry { value, changed, expires }: Entry<'_>) -> bool {
+        let fits = self.order.push(key);
         if fits {
-            self.expiries.change(key, Timestamp::NONE, entry.expires);
-            self.digest.add(PartHash::entry(hash(key), &entry));
-            let key = Key::from_slice(key);
-            coming.push(key.clone());
-            self.values.insert(key, entry);
+            self.add(hash(key), StoredEntry::new(key, NewValue::of(value), changed, expires));
         }
         fits
-    }
-
-    /// Builds the index after the last entry. From sorted keys, this takes a fraction of the time
-    /// of single insertions.
-    pub(super) fn finish_restore(&mut self, keys: Vec<Key>) {
-        self.order = keys.into_iter().collect();
     }
 
     /// A random key. `random` is the state of the random number generator, which this method
@@ -231,7 +207,8 @@ impl Table {
     /// Descends the prefix tree of the keys and picks a random branch at each fork. Keys with few
     /// neighbours are therefore more likely, and every key is possible.
     pub(super) fn random_key(&self, random: &mut u64) -> Option<&[u8]> {
-        let (mut first, mut last) = (&self.order.first()?[..], &self.order.last()?[..]);
+        let all = || self.keys_between(Bound::Unbounded, Bound::Unbounded);
+        let (mut first, mut last) = (all().next()?, all().next_back()?);
         while first != last {
             let fork = first.iter().zip(last).take_while(|(a, b)| a == b).count();
             // The keys differ first at byte `fork`. A key that ends there is a branch by itself.
@@ -263,19 +240,31 @@ impl Table {
         self.keys_between(after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
     }
 
+    /// Like [`Self::keys_after`], for a caller that looks up each key.
+    fn prefetched_keys_after<'a>(&'a self, after: Option<&[u8]>) -> impl Iterator<Item = &'a [u8]> {
+        const AT_ONCE: usize = 32;
+        let mut ahead = self.keys_after(after);
+        self.keys_after(after).enumerate().map(move |(number, key)| {
+            if number % AT_ONCE == 0 {
+                self.prefetch(ahead.by_ref().take(AT_ONCE));
+            }
+            key
+        })
+    }
+
     /// The keys in a range, in order.
     pub(super) fn keys_between<'a>(
         &'a self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.order.range::<[u8], _>((from, to)).map(|key| &key[..])
+        self.order.range(from, to)
     }
 }
 
 impl CapturedTable {
     /// The view, if it has to preserve this key's value before a change.
-    fn view_for(&mut self, key: &[u8]) -> Option<&mut CowView<Entry>> {
+    fn view_for(&mut self, key: &[u8]) -> Option<&mut CowView<StoredEntry>> {
         (self.emptied.is_none() && self.view.needs_original(key)).then_some(&mut self.view)
     }
 }
@@ -297,49 +286,21 @@ fn next_random(state: &mut u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-impl NewValue<'_> {
-    fn into_value(self) -> Value {
-        match self {
-            Self::Borrowed(value) => Value::copy_of(value),
-            Self::Owned(value) => value,
-        }
-    }
-}
-
-/// Replaces a value, in place if the length is equal and the buffer is not shared.
-fn overwrite(place: &mut Value, value: NewValue<'_>) {
-    *place = match value {
-        NewValue::Borrowed(value) if value.len() == place.len() => {
-            match std::mem::take(place).into_bytes().try_into_mut() {
-                Ok(mut own) => {
-                    own.copy_from_slice(value);
-                    own.freeze().into()
-                }
-                Err(_) => Value::copy_of(value),
-            }
-        }
-        value => value.into_value(),
-    };
-}
-
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[test]
     fn keys_are_ordered_and_unique_after_any_changes() {
         let mut table = Table::default();
         for key in ["b", "c", "a", "b"] {
-            table.put(key.as_bytes(), NewValue::Borrowed(b"v"), LogIndex(1), Timestamp::NONE);
+            table.put(key.as_bytes(), NewValue::of(&b"v"[..]), LogIndex(1), Timestamp::NONE);
         }
-        let entry =
-            |value, changed| Entry { value: Bytes::from_static(value).into(), changed, expires: Timestamp::NONE };
-        assert!(!table.put(b"c", NewValue::Borrowed(b"w"), LogIndex(2), Timestamp::NONE));
-        assert_eq!(table.remove(b"a"), Some(entry(b"v", LogIndex(1))));
+        let entry = |value, changed| Entry { value, changed, expires: Timestamp::NONE };
+        assert!(!table.put(b"c", NewValue::of(&b"w"[..]), LogIndex(2), Timestamp::NONE));
+        assert_eq!(table.remove(b"a").as_ref().map(StoredEntry::entry), Some(entry(b"v", LogIndex(1))));
         assert_eq!(table.remove(b"a"), None);
-        assert_eq!((table.len(), table.get(b"c")), (2, Some(&entry(b"w", LogIndex(2)))));
+        assert_eq!((table.len(), table.get(b"c")), (2, Some(entry(b"w", LogIndex(2)))));
         assert!(table.keys_after(None).eq([b"b", b"c"]));
         assert!(table.keys_after(Some(b"b")).eq([b"c"]));
         assert!(table.keys_after(Some(b"c")).next().is_none());

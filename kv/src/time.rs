@@ -122,7 +122,7 @@ impl KeyValue {
     /// `GETEX`.
     pub(super) fn get_and_expire(&mut self, key: &Slice, expiry: Expiry) -> bytes::Bytes {
         let Some(entry) = self.live(key) else { return Reply::Value(None).encode() };
-        let (reply, present) = (value_reply(Some(&entry.value)).encode(), entry.expires);
+        let (reply, present) = (value_reply(Some(entry.value)).encode(), entry.expires);
         match self.resolve_positive_expiry(key, expiry) {
             Ok(until) if until == Some(present) => reply,
             Ok(until) => {

@@ -5,8 +5,9 @@ use std::ops::Bound;
 use amaters_cluster_core::Timestamp;
 
 use super::codec::{Failure, Reply};
+use super::entry::Entry;
 use super::glob::{Pattern, literal_start};
-use super::table::{Entry, Table};
+use super::table::Table;
 use super::{
     MAX_ANSWER_BYTES, MAX_KEYS_BYTES, MAX_KEYS_COUNT, MAX_PATTERN_BYTES, MAX_SCAN_BYTES, MAX_SCAN_COUNT, Slice,
     conversions,
@@ -27,13 +28,13 @@ pub(super) struct DatabaseView<'a> {
 
 impl<'a> DatabaseView<'a> {
     /// The entry of a key that has not expired.
-    pub(super) fn live(self, key: &[u8]) -> Option<&'a Entry> {
+    pub(super) fn live(self, key: &[u8]) -> Option<Entry<'a>> {
         self.table.get(key).filter(|entry| !entry.is_expired(self.now))
     }
 
     /// The value of a key that has not expired.
     pub(super) fn value(self, key: &[u8]) -> Option<&'a [u8]> {
-        self.live(key).map(|entry| &entry.value[..])
+        self.live(key).map(|entry| entry.value)
     }
 
     /// Whether any expired keys have yet to be removed.

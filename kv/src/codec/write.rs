@@ -287,6 +287,14 @@ pub(crate) enum CopiedBytes<'a> {
 }
 
 impl<'a> Write<'a> {
+    /// The command's key, if it has exactly one.
+    pub(crate) fn only_key(&self) -> Option<&'a [u8]> {
+        match self.row().parts {
+            CommandParts::Key(key) | CommandParts::Entry(key, _) | CommandParts::FencedEntry(_, key, _) => Some(key),
+            _ => None,
+        }
+    }
+
     /// One row for each command. All other functions about commands read it.
     fn row(&self) -> WriteProperties<'_, 'a> {
         use CopiedBytes::{Nothing, Padded, Value};

@@ -3,7 +3,8 @@
 use amaters_cluster_core::{EntryId, LogIndex, StateMachine, Term, Timestamp};
 
 use super::super::digest::hash;
-use super::super::table::{NewValue, Table};
+use super::super::table::Table;
+use super::super::value::NewValue;
 use super::{entry, set, slice};
 use crate::{Expiry, KeyValue, Write};
 
@@ -76,7 +77,7 @@ fn each_part_of_the_state_changes_the_digest() {
 fn the_digest_does_not_depend_on_the_order_of_writes() {
     let mut tables = [Table::default(), Table::default()];
     let put = |table: &mut Table, key: u8, value: &[u8]| {
-        table.put(&[key], NewValue::Borrowed(value), LogIndex(key.into()), Timestamp(u64::from(key % 3)));
+        table.put(&[key], NewValue::of(value), LogIndex(key.into()), Timestamp(u64::from(key % 3)));
     };
     (0..100).for_each(|key| put(&mut tables[0], key, &[key; 50]));
     for key in (0..100).rev() {
