@@ -1,7 +1,7 @@
 //! Compares durable writes of Ukehi's nodes with another system on the same machine, or with what
 //! the machine allows ([`limit`]), in alternating runs. Also measures interruptions of writes when
 //! the leader or the members change ([`outage`]), the journal alone ([`wal`]), the cost of a large
-//! state ([`large`]), and a million keys that expire together ([`expiry`]).
+//! state ([`large`], [`many_keys`]), and a million keys that expire together ([`expiry`]).
 //!
 //! The result is a ratio, since absolute numbers vary between machines and over time. To be fair to
 //! both systems:
@@ -23,11 +23,14 @@ use anyhow::{Context as _, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use ukehi::cli::bench::BenchReport;
 
+mod clients;
 mod core;
 mod etcd;
 mod expiry;
 mod large;
 mod limit;
+mod many_keys;
+mod nats;
 mod outage;
 mod processes;
 mod systems;
@@ -39,7 +42,7 @@ use systems::{Encryption, System, UkehiLoad};
 use watchers::WATCHERS;
 
 /// The options that select something else than a comparison.
-const OTHER_MEASUREMENTS: [&str; 6] = ["failover", "outage", "wal", "core", "large", "expiry"];
+const OTHER_MEASUREMENTS: [&str; 7] = ["failover", "outage", "wal", "core", "large", "expiry", "keys"];
 
 /// Compares durable writes of Ukehi's nodes with another system, in alternating runs
 #[derive(Debug, Parser)]
@@ -77,6 +80,12 @@ struct Options {
     /// Measures the latency of requests while a million keys expire within a second
     #[arg(long, conflicts_with_all = ["against", "failover", "outage", "wal", "core", "large"])]
     expiry: bool,
+    /// Measures memory, a restart and the replacement of a disk with this many keys, beside Redis
+    #[arg(
+        long, conflicts_with_all = ["against", "failover", "outage", "wal", "core", "large", "expiry"],
+        value_parser = clap::value_parser!(u64).range(1..=100_000_000)
+    )]
+    keys: Option<u64>,
     /// The size of the state for `--large`, in MiB
     #[arg(long, default_value_t = 1024, requires = "large", value_parser = clap::value_parser!(u64).range(16..=16_384))]
     mib: u64,
@@ -125,13 +134,17 @@ enum Rival {
     /// What the machine allows: nodes that only move and store the bytes of the writes. Also prints
     /// the processor time of the servers
     Limit,
-    /// etcd (Debian's etcd-server)
+    /// etcd
     Etcd,
+    /// NATS JetStream, with a replica on each node that syncs every write
+    Nats,
     /// A single redis-server that syncs every write. It has no replication, so this is only a
     /// reference
     Redis,
     /// Ukehi's core without the sandbox, to measure the sandbox's overhead
     Native,
+    /// Another build of Ukehi: the program that UKEHI_OTHER names
+    Other,
     /// Writes on Ukehi, compared with linearizable reads
     Writes,
     /// Ukehi without snapshots, compared with continuous snapshots
@@ -172,11 +185,12 @@ fn main() -> ExitCode {
         _ if options.core => [128, 1024].into_iter().try_for_each(core::measure),
         _ if options.wal => home().and_then(|home| wal::measure(options.runs.unwrap_or(5), options.seconds, &home)),
         _ if options.large => home().and_then(|home| large::measure(&options, &home)),
+        _ if let Some(keys) = options.keys => home().and_then(|home| many_keys::measure(keys, &home)),
         _ if options.expiry => expiry::measure(options.runs.unwrap_or(5)),
         (Some(event), _) => outage::measure(event, options.runs.unwrap_or(20), options.clients),
         (None, Some(rival)) => compare_all(&options, rival),
         (None, None) => {
-            Err(anyhow::anyhow!("expected --against, --failover, --outage, --wal, --core, --large or --expiry"))
+            Err(anyhow::anyhow!("expected --against, --failover, --outage, --wal, --core, --large, --keys or --expiry"))
         }
     };
     match done {
@@ -194,8 +208,8 @@ fn compare_all(options: &Options, rival: Rival) -> anyhow::Result<()> {
         "--no-encryption leaves nothing to compare with plaintext"
     );
     ensure!(
-        !(options.pipeline > 1 && rival == Rival::Etcd),
-        "etcd's protocol has no pipelines: use --clients instead of --pipeline"
+        !(options.pipeline > 1 && matches!(rival, Rival::Etcd | Rival::Nats)),
+        "the clients for etcd and NATS have no pipelines: use --clients instead of --pipeline"
     );
     let sizes = match options.value {
         Some(value) => vec![value],
@@ -232,8 +246,13 @@ fn compare(options: &Options, rival: Rival, workload: Workload) -> anyhow::Resul
     let theirs = match rival {
         Rival::Limit => return limit::compare(&ours, &System::limit()?, options.runs.unwrap_or(5), workload),
         Rival::Etcd => System::etcd()?,
+        Rival::Nats => System::nats()?,
         Rival::Redis => System::redis()?,
-        Rival::Native => System::ukehi("native", UkehiLoad::Writes, encryption)?,
+        Rival::Native => {
+            let native = System::ukehi("native", UkehiLoad::Writes, encryption)?;
+            return limit::compare(&ours, &native, options.runs.unwrap_or(5), workload);
+        }
+        Rival::Other => return limit::compare(&ours, &System::other(encryption)?, options.runs.unwrap_or(5), workload),
         Rival::Writes => System::ukehi("wasm", UkehiLoad::Writes, encryption)?,
         Rival::Snapshots => System::ukehi("wasm", UkehiLoad::WritesWithoutSnapshots, encryption)?,
         Rival::PlainWire | Rival::Unwatched | Rival::Unfollowed => {

@@ -39,6 +39,11 @@ impl Processes {
         Ok(())
     }
 
+    /// The id of the process that was started first.
+    pub(crate) fn first_pid(&self) -> u32 {
+        self.children[0].1.id()
+    }
+
     /// The processor time of all processes so far, with that of the kernel for them.
     pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
         self.children.iter().map(|(name, child)| processor_time(child.id()).with_context(|| name.clone())).sum()
