@@ -30,21 +30,21 @@ const COMMAND: usize = 150;
 const BATCH: u64 = 16;
 
 /// As many clients do: 16 new commands at once, while earlier ones are on their way.
-pub(crate) fn write_in_batches(writes: u64) {
-    let mut cluster = Cluster::with_leader();
+pub(crate) fn write_in_batches<C: Core>(writes: u64) {
+    let mut cluster = Cluster::<C>::with_leader();
     cluster.write_batches(writes);
 }
 
 /// A deliberate slow-down, which the check has to notice.
 pub(crate) fn write_and_decode_again(writes: u64) {
-    let mut cluster = Cluster::with_leader();
+    let mut cluster = Cluster::<Node>::with_leader();
     cluster.decodes_again = true;
     cluster.write_batches(writes);
 }
 
 /// As a single client does, which waits for each answer.
 pub(crate) fn write_one_by_one(writes: u64) {
-    let mut cluster = Cluster::with_leader();
+    let mut cluster = Cluster::<Node>::with_leader();
     for write in 0..writes {
         cluster.propose(write);
         while cluster.answered <= write {
@@ -53,17 +53,46 @@ pub(crate) fn write_one_by_one(writes: u64) {
     }
 }
 
-struct Cluster {
-    members: Vec<Member>,
+/// The consensus core, native or in the sandbox.
+pub(crate) trait Core {
+    fn start(config: Config) -> Self;
+    /// As [`Node::step`].
+    fn step(&mut self, now: Instant, input: Input, effects: &mut Vec<Effect>);
+    fn leads(&mut self) -> bool;
+}
+
+impl Core for Node {
+    fn start(config: Config) -> Self {
+        let mut node = Self::new(config).expect("the settings are valid");
+        node.accelerate(Arc::new(CopyingAccelerator));
+        Self::start(&mut node, Instant(0)).expect("there is no journal");
+        node
+    }
+
+    fn step(&mut self, now: Instant, input: Input, effects: &mut Vec<Effect>) {
+        Self::step(self, now, input, effects);
+    }
+
+    fn leads(&mut self) -> bool {
+        self.state() == NodeState::Leader
+    }
+}
+
+pub(crate) fn wall_time(now: Instant) -> Timestamp {
+    Timestamp(1_700_000_000_000 + now.0 / 1_000_000)
+}
+
+struct Cluster<C> {
+    members: Vec<Member<C>>,
     now: Instant,
     answered: u64,
     decodes_again: bool,
 }
 
 /// A node, and what its host has for its next turn.
-struct Member {
+struct Member<C> {
     id: NodeId,
-    node: Node,
+    node: C,
     received: Vec<(NodeId, Vec<u8>)>,
     written: Option<Ticket>,
     proposed: bool,
@@ -71,14 +100,12 @@ struct Member {
     effects: Vec<Effect>,
 }
 
-impl Cluster {
+impl<C: Core> Cluster<C> {
     fn with_leader() -> Self {
         let members = (1..=NODES).map(Member::new).collect();
         let mut cluster = Self { members, now: Instant(0), answered: 0, decodes_again: false };
         // A second later, the nodes have also compared their states.
-        while cluster.members.iter().all(|member| member.node.state() != NodeState::Leader)
-            || cluster.now < Instant(2_000_000_000)
-        {
+        while cluster.now < Instant(2_000_000_000) || !cluster.members.iter_mut().any(|member| member.node.leads()) {
             cluster.turn();
         }
         cluster
@@ -126,7 +153,7 @@ impl Cluster {
     }
 }
 
-impl Member {
+impl<C: Core> Member<C> {
     fn new(id: u64) -> Self {
         let mut keys = KeyRing::default();
         let key = LogEncryptionKey::from_bytes(&[7; 32]).expect("a key has 32 bytes");
@@ -134,12 +161,9 @@ impl Member {
         let boot = Boot([id.to_le_bytes()[0]; 16]);
         let encryption = Some(Encryption { cluster: "cost".to_owned(), boot, keys });
         let config = Config { seed: id, encryption, ..Config::new(id, (1..=NODES).collect::<Vec<_>>()) };
-        let mut node = Node::new(config).expect("the settings are valid");
-        node.accelerate(Arc::new(CopyingAccelerator));
-        node.start(Instant(0)).expect("there is no journal");
         Self {
             id: NodeId(id),
-            node,
+            node: C::start(config),
             received: Vec::new(),
             written: None,
             proposed: false,
@@ -161,8 +185,7 @@ impl Member {
         if let Some(ticket) = written.take() {
             node.step(now, Input::Persisted { ticket }, effects);
         }
-        let time = Timestamp(1_700_000_000_000 + now.0 / 1_000_000);
-        node.step(now, Input::WallClock { time }, effects);
+        node.step(now, Input::WallClock { time: wall_time(now) }, effects);
         node.step(now, Input::Tick, effects);
         let (mut answered, mut answers) = (0, Vec::new());
         for effect in effects.drain(..) {

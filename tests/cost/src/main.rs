@@ -11,6 +11,7 @@ mod accelerator;
 mod cluster;
 mod map;
 mod reference;
+mod sandbox;
 
 use std::process::ExitCode;
 
@@ -19,7 +20,8 @@ fn main() -> ExitCode {
     let (load, writes) = (arguments.next(), arguments.next().and_then(|writes| writes.parse().ok()));
     let (Some(load), Some(writes)) = (load, writes) else { return usage() };
     match load.as_str() {
-        "core-batches" => cluster::write_in_batches(writes),
+        "core-batches" => cluster::write_in_batches::<amaters_cluster_core::Node>(writes),
+        "sandbox-batches" => cluster::write_in_batches::<sandbox::SandboxedCore>(writes),
         "core-batches-decoded-again" => cluster::write_and_decode_again(writes),
         "core-single" => cluster::write_one_by_one(writes),
         "map" => map::overwrite(writes),
@@ -31,7 +33,7 @@ fn main() -> ExitCode {
 
 fn usage() -> ExitCode {
     eprintln!(
-        "usage: cost LOAD WRITES\nLOAD is core-batches, core-batches-decoded-again, core-single, map or reference"
+        "usage: cost LOAD WRITES\nLOAD is core-batches, core-batches-decoded-again, core-single, sandbox-batches, map or reference"
     );
     ExitCode::from(2)
 }

@@ -31,6 +31,9 @@ static SCALE: LazyLock<Option<f64>> =
 /// A write of many clients, at all three nodes together.
 const OF_MANY_CLIENTS: Cost = Cost { instructions: 19_960.0, allocations: 8.3 };
 
+/// The same in the sandbox, without encryption. The allocations are those of the host.
+const IN_SANDBOX: Cost = Cost { instructions: 1.0, allocations: 1.0 };
+
 /// A write of a single client, for which the nodes wake up eleven times.
 const OF_ONE_CLIENT: Cost = Cost { instructions: 109_500.0, allocations: 75.7 };
 
@@ -45,6 +48,15 @@ fn writes_of_many_clients_cost_the_core_little() {
 #[test]
 fn writes_of_a_single_client_cost_the_core_little() {
     check("core-single", 512, OF_ONE_CLIENT);
+}
+
+#[test]
+#[cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), ignore = "wasmtime compiles other code here")]
+fn writes_cost_the_sandbox_little() {
+    // Compiles the component, which would take minutes in valgrind.
+    let compiled = Command::new(env!("CARGO_BIN_EXE_cost")).args(["sandbox-batches", "0"]).status();
+    assert!(compiled.expect("the program can be run").success());
+    check("sandbox-batches", 10_000, IN_SANDBOX);
 }
 
 #[test]
