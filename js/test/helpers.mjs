@@ -30,29 +30,42 @@ export function directory(test) {
   return path;
 }
 
-/** The ports that tests of this process may still use. */
-const taken = new Set();
+/**
+ * Files of tests run side by side, each with a block of ports of its own. The blocks are below the
+ * ports of the tests in other languages, and below those that systems use for outgoing connections.
+ */
+const PORTS = { first: 10_000, block: 500, blocks: 16 };
 
-/** Listens at a port that no other test uses. */
-async function listen() {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address();
-  if (!taken.has(port)) {
-    taken.add(port);
-    return server;
-  }
-  const other = await listen();
-  server.close();
-  return other;
+/** Listens at a port, or returns `undefined` if it is in use. */
+async function listen(port) {
+  const server = createServer().listen(port, '127.0.0.1');
+  return await once(server, 'listening').then(
+    () => server,
+    () => undefined,
+  );
 }
+
+/** Yields free ports. A process owns a block while it listens at the block's first port. */
+async function* freePorts() {
+  for (let block = 0; block < PORTS.blocks; block++) {
+    const first = PORTS.first + block * PORTS.block;
+    if (!(await listen(first))?.unref()) continue;
+    for (let port = first + 1; port < first + PORTS.block; port++) {
+      const server = await listen(port);
+      if (!server) continue;
+      await new Promise((closed) => server.close(closed));
+      yield port;
+    }
+  }
+  throw new Error(`no port from ${PORTS.first} on is free`);
+}
+
+const ports = freePorts();
 
 /** Finds free ports, and returns an address for each node id. */
 export async function addresses(...ids) {
-  const servers = await Promise.all(ids.map(listen));
-  const found = ids.map((id, at) => [id, `127.0.0.1:${servers[at].address().port}`]);
-  await Promise.all(servers.map((server) => new Promise((closed) => server.close(closed))));
-  return Object.fromEntries(found);
+  const found = ids.map(async (id) => [id, `127.0.0.1:${(await ports.next()).value}`]);
+  return Object.fromEntries(await Promise.all(found));
 }
 
 /** Polls until `holds` returns a truthy value. Fails after a timeout with `what` as the reason. */

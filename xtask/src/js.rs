@@ -115,7 +115,7 @@ fn project() -> Result<PathBuf> {
 fn try_as_user() -> Result<()> {
     setup::chromium();
     let mut tests = Command::new("node");
-    tests.args(["--test", "--test-reporter=spec", "--test-concurrency=1"]).current_dir(project()?);
+    tests.args(["--test", "--test-reporter=spec", "--test-concurrency=2"]).current_dir(project()?);
     // Tests of mixed clusters need the native program, which `cargo xtask test` has built before.
     let program = target_dir()?.join("release").join("ukehi");
     if program.is_file() {

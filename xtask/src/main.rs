@@ -1,13 +1,14 @@
 //! Developer commands: `cargo xtask`.
 
-use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, exit};
+use std::process::{Command, ExitCode, ExitStatus};
+use std::{env, fmt};
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
+mod background;
 mod conformance;
 mod container;
 mod dist;
@@ -136,6 +137,7 @@ struct PassedOn {
 fn main() -> ExitCode {
     match run_task(Task::parse()) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if let Some(Failed(code)) = error.downcast_ref() => ExitCode::from(*code),
         Err(error) => {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
@@ -161,7 +163,12 @@ fn run_task(task: Task) -> Result<()> {
         Task::Python { test } => python::python(test),
         Task::Dist { server, profile } => dist::dist(server, &profile),
         Task::Play { check } => play::play(check),
-        Task::Demo(PassedOn { args }) => run_program("ukehi", "ukehi", ["demo".into()].into_iter().chain(args)),
+        Task::Demo(PassedOn { args }) => {
+            // Apps and witnesses take minutes to compile.
+            run(cargo("run")
+                .args(["--release", "--package", "ukehi", "--no-default-features", "--", "demo"])
+                .args(args))
+        }
         Task::Lint { checks, fix } => lint::lint(&checks, fix),
         Task::Container => test::test_package(),
         Task::Test(PassedOn { args }) => test::test(&args),
@@ -231,14 +238,27 @@ fn workspace() -> PathBuf {
     Path::new(&xtask).parent().expect("xtask is a folder of the workspace").to_owned()
 }
 
-/// Runs a command in the foreground. If it fails, exits with the same code: the command has printed
-/// its error.
+/// Runs a command in the foreground.
 fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("{} can't be run", command.get_program().display()))?;
-    if !status.success() {
-        exit(status.code().unwrap_or(1));
+    Failed::check(status)
+}
+
+/// The exit code of a command that has printed its error. xtask ends with the same code.
+#[derive(Debug)]
+struct Failed(u8);
+
+impl Failed {
+    fn check(status: ExitStatus) -> Result<()> {
+        ensure!(status.success(), Self(status.code().and_then(|code| code.try_into().ok()).unwrap_or(1)));
+        Ok(())
     }
-    Ok(())
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a command has failed with exit code {}", self.0)
+    }
 }
 
 #[cfg(test)]

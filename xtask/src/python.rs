@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 
 use crate::test::{TestProgram, run_tests};
-use crate::{js, package, target_dir, workspace};
+use crate::{js, package, run, target_dir, workspace};
 
 /// The number of test files that run in parallel. Most of them wait for timers and other processes.
 const AT_ONCE: usize = 3;
@@ -31,9 +31,9 @@ pub(crate) fn test_if_possible() -> Result<()> {
 pub(crate) fn with_package() -> Result<Option<PathBuf>> {
     let Some(environment) = environment("python")? else { return Ok(None) };
     let wheel = pack(&target_dir()?)?;
-    crate::run(pip(&environment, "install").arg(&wheel))?;
+    run(pip(&environment, "install").arg(&wheel))?;
     // pip keeps a package of the same version.
-    crate::run(pip(&environment, "install").args(["--force-reinstall", "--no-deps"]).arg(wheel))?;
+    run(pip(&environment, "install").args(["--force-reinstall", "--no-deps"]).arg(wheel))?;
     Ok(Some(environment.join("bin/python")))
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn pack(folder: &Path) -> Result<PathBuf> {
     package::component()?;
     let mut pip = pip(&environment, "wheel");
     pip.args(["--no-deps", "--wheel-dir"]).arg(folder).arg(workspace().join("python"));
-    crate::run(pip.env("UKEHI_COMPONENT", target_dir()?.join(package::COMPONENTS[0])))?;
+    run(pip.env("UKEHI_COMPONENT", target_dir()?.join(package::COMPONENTS[0])))?;
     Ok(folder.join(concat!("ukehi-", env!("CARGO_PKG_VERSION"), "-py3-none-any.whl")))
 }
 
@@ -90,15 +90,6 @@ fn test_in(folder: &Path, wheel: &Path) -> Result<()> {
     run_tests(files.iter().map(|file| program(file)).collect(), AT_ONCE)
 }
 
-/// Runs a command in the foreground. Unlike [`crate::run`], it returns after a failure, so that the
-/// caller can remove its files.
-fn run(command: &mut Command) -> Result<()> {
-    let program = command.get_program().display().to_string();
-    let status = command.status().with_context(|| format!("{program} can't be run"))?;
-    ensure!(status.success(), "{program} has failed");
-    Ok(())
-}
-
 /// Creates a virtual environment in the target folder, unless it exists. Without Python, prints a
 /// message and returns `None`.
 pub(crate) fn environment(name: &str) -> Result<Option<PathBuf>> {
@@ -120,7 +111,7 @@ pub(crate) fn install(environment: &Path, requirements: &Path) -> Result<()> {
     if fs::read(&installed).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
-    crate::run(pip(environment, "install").arg("-r").arg(requirements))?;
+    run(pip(environment, "install").arg("-r").arg(requirements))?;
     fs::write(&installed, wanted).with_context(|| format!("can't write {}", installed.display()))
 }
 

@@ -4,15 +4,18 @@ use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio, exit};
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 
+use crate::background::beside;
 use crate::steps::StepTimes;
-use crate::{cargo, conformance, container, git_dependency, js, package, python, run, setup, target_dir, workspace};
+use crate::{
+    Failed, cargo, conformance, container, git_dependency, js, package, python, run, setup, target_dir, workspace,
+};
 
 /// Packages that are built together, so that they share their dependencies.
 const PRODUCTS: [&str; 9] = [
@@ -48,52 +51,68 @@ pub(crate) fn test(args: &[OsString]) -> Result<()> {
     run(cargo_test(&CORE).args(args))
 }
 
+/// Most tests wait for timers, disks and other processes. Meanwhile, the processors compile other
+/// tests, and run those that only compute.
 fn test_all() -> Result<()> {
     let mut steps = StepTimes::default();
-    steps.run("build the component of the previous version, for upgrades", package::earlier_component)?;
-    let products = steps.run("build the tests of the products", || build_tests(&PRODUCTS))?;
-    let core = steps.run("build the tests of the core", || build_tests(&CORE))?;
-    steps.run("install a browser", || {
-        setup::chromium();
+    steps.run("build the programs", build_programs)?;
+    let (mut products, mut core) = (Vec::new(), Vec::new());
+    beside(&mut steps, test_packages, |steps| {
+        products = steps.run("build the tests of the products", || build_tests(&PRODUCTS))?;
+        core = steps.run("build the tests of the core", || build_tests(&CORE))?;
         Ok(())
     })?;
-    let (alone, together) = products.into_iter().partition::<Vec<_>, _>(|test| ALONE.contains(&test.name.as_str()));
-    let together = together.into_iter().chain(core).chain(released_data()?).collect();
-    steps.run("run tests side by side", || run_tests(together, AT_ONCE))?;
-    steps.run("run tests that measure, one by one", || run_tests(alone, 1))?;
-    steps.run("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")))?;
-    steps.run("install the Debian package in containers, and use the library from a git URL", || {
-        package::component()?;
-        thread::scope(|scope| {
-            let packages = scope.spawn(container::test_if_possible);
-            git_dependency::test_if_possible()?;
-            packages.join().map_err(|_| anyhow!("the thread of the containers has panicked"))?
-        })
+    let (alone, mut together) = products.into_iter().partition::<Vec<_>, _>(|test| ALONE.contains(&test.name.as_str()));
+    together.extend(released_data()?);
+    let test_products = |steps: &mut StepTimes| {
+        steps.run("run the tests of the products", || run_tests(together, AT_ONCE))?;
+        steps.run("run tests that measure, one by one", || run_tests(alone, 1))
+    };
+    beside(&mut steps, test_products, |steps| {
+        steps.run("run the tests of the core", || run_tests(core, 2))?;
+        steps.run("use the library from a git URL", git_dependency::test_if_possible)
     })?;
+    steps.run("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")))?;
+    steps.print("all tests passed");
+    Ok(())
+}
+
+/// Builds the components, and the programs and examples that tests start.
+fn build_programs() -> Result<()> {
+    package::earlier_component()?;
+    package::component()?;
+    run(cargo_with("build", &PRODUCTS).args(["--bins", "--examples"]))
+}
+
+/// Tests the packages for Node.js, Python and Debian, which need no test programs of cargo.
+fn test_packages(steps: &mut StepTimes) -> Result<()> {
     steps.run("test the npm package", js::test_if_possible)?;
     steps.run("test the Python package", python::test_if_possible)?;
     steps.run("run the conformance suite with all hosts", conformance::test_hosts)?;
-    steps.print("all tests passed");
+    steps.run("install the Debian package in containers", container::test_if_possible)?;
+    setup::chromium(); // for the node's page
     Ok(())
 }
 
 /// Builds the program, and tests its Debian package in containers.
 pub(crate) fn test_package() -> Result<()> {
-    package::earlier_component()?;
-    build_tests(&PRODUCTS)?;
+    build_programs()?;
     container::test()
 }
 
 fn cargo_test(packages: &[&str]) -> Command {
-    let mut test = cargo("test");
-    test.arg("--release").args(packages.iter().flat_map(|package| ["--package", package]));
-    test
+    cargo_with("test", packages)
+}
+
+fn cargo_with(command: &str, packages: &[&str]) -> Command {
+    let mut cargo = cargo(command);
+    cargo.arg("--release").args(packages.iter().flat_map(|package| ["--package", package]));
+    cargo
 }
 
 /// Builds an example together with the same packages as the tests, so that its dependencies are built once.
 pub(crate) fn build_example(name: &str) -> Result<()> {
-    let packages = PRODUCTS.iter().flat_map(|package| ["--package", package]);
-    run(cargo("build").args(["--release", "--example", name]).args(packages))
+    run(cargo_with("build", &PRODUCTS).args(["--example", name]))
 }
 
 /// A test program.
@@ -112,10 +131,7 @@ fn build_tests(packages: &[&str]) -> Result<Vec<TestProgram>> {
     for line in BufReader::new(output).lines() {
         tests.extend(test_of(&line.context("cargo's output can't be read")?)?);
     }
-    let status = building.wait().context("cargo can't be waited for")?;
-    if !status.success() {
-        exit(status.code().unwrap_or(1));
-    }
+    Failed::check(building.wait().context("cargo can't be waited for")?)?;
     ensure!(!tests.is_empty(), "cargo names no test programs: does `cargo test --message-format json` work?");
     Ok(tests)
 }
