@@ -120,8 +120,7 @@ fn add_leader_view(nodes: &mut [NodeView]) {
 }
 
 async fn collect_statuses<S: StatusSource>(state: &AdminState<S>) -> Result<(u64, Vec<NodeView>), String> {
-    let status = state.status().await?;
-    let own = StatusView::new(&status, &state.info);
+    let own = state.view().await?;
     let id = own.id;
     // Concurrent requests wait here, and get the same answer.
     let mut latest = state.status_cache.0.lock().await;

@@ -8,6 +8,7 @@ use super::cluster::NodeView;
 use super::key_fingerprints::differing_keys;
 use super::members::MemberRoleView;
 use super::view::StatusView;
+use super::witness;
 
 /// Time in milliseconds after which a stalled disk of the leader is reported.
 const DISK_PATIENCE_MS: u64 = 1000;
@@ -68,7 +69,9 @@ impl ClusterHealth {
                      is left, see `ukehi recover --help`.",
                     listed(&lost, "and")
                 ),
-                _ => format!("No writes are possible until node {} returns.", listed(&awaited, "or")),
+                _ => witness::why_no_leader(statuses.iter().copied()).unwrap_or_else(|| {
+                    format!("No writes are possible until node {} returns.", listed(&awaited, "or"))
+                }),
             };
             return Self::new(Severity::Unavailable, "No leader".to_owned(), missing + &reason);
         };
@@ -81,14 +84,15 @@ impl ClusterHealth {
         let full = full(&statuses);
         let voters = ids(nodes, votes);
         let full_voters = voters.iter().filter(|id| full.contains(id)).count();
-        if full.contains(&leader) || full_voters * 2 >= voters.len() {
+        if full.contains(&leader) || (full_voters * 2 >= voters.len() && !witness::acts_alone(&statuses, leader)) {
             let reason = format!(
                 "The disk of node {} is full: no writes are possible until it has space.",
                 listed(&full, "and")
             );
             return Self::new(Severity::Unavailable, headline, missing + &reason);
         }
-        match other_keys.or_else(|| strain(nodes, &statuses, leader, !away.is_empty())) {
+        let problem = other_keys.or_else(|| strain(nodes, &statuses, leader, !away.is_empty()));
+        match witness::with_problem(problem, &statuses, leader) {
             Some(reason) => Self::new(Severity::Degraded, headline, missing + &reason),
             None if nodes.len() == 1 => Self::new(Severity::Healthy, headline, "It is the only node.".to_owned()),
             None => Self::new(Severity::Healthy, headline, format!("All {} nodes are up.", nodes.len())),
@@ -146,7 +150,8 @@ fn strain(nodes: &[NodeView], statuses: &[&StatusView], leader: u64, some_away: 
     }
     if some_away {
         let voters = ids(nodes, votes).len();
-        return Some(format!("Writes are possible while {} of {voters} nodes are up.", voters / 2 + 1));
+        let by_majority = format!("Writes are possible while {} of {voters} nodes are up.", voters / 2 + 1);
+        return Some(witness::if_one_is_away(statuses, leader).unwrap_or(by_majority));
     }
     let says_so = |node: &NodeView| node.status.as_ref().is_some_and(|status| status.returning);
     let returning = ids(nodes, |node| node.member.role == MemberRoleView::Returning || says_so(node));

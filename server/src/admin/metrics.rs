@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use amaters_cluster::witness::{WitnessStatus, witness_metrics};
 use amaters_cluster::{ClusterMetrics, Status};
 use prometheus::{Encoder, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 
@@ -41,12 +42,17 @@ impl AdminMetrics {
 
     /// All metrics as text. Without a status, the node's metrics are omitted, since old values
     /// would be misleading.
-    pub(super) fn render(&self, status: Option<&Status>) -> prometheus::Result<Vec<u8>> {
+    pub(super) fn render(
+        &self,
+        status: Option<&Status>,
+        witness: Option<&WitnessStatus>,
+    ) -> prometheus::Result<Vec<u8>> {
         self.up.set(status.is_some().into());
         let mut families = self.process.gather();
         if let Some(status) = status {
             families.extend(self.cluster.lock().unwrap_or_else(PoisonError::into_inner).gather(status));
         }
+        families.extend(witness.into_iter().flat_map(witness_metrics));
         families.sort_by(|a, b| a.name().cmp(b.name()));
         let mut text = Vec::new();
         TextEncoder::new().encode(&families, &mut text)?;

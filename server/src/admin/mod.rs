@@ -68,6 +68,7 @@ mod routes;
 mod tests;
 mod timeouts;
 mod view;
+pub(crate) mod witness;
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -99,6 +100,7 @@ pub use members::{AddressView, ChangeRequest, MemberRoleView, MemberView, Member
 pub use routes::StatusSource;
 pub(crate) use view::memory_for;
 pub use view::{CertificateView, NodeInfo, PeerView, RoleView, SnapshotView, StatesView, StatusView};
+pub use witness::WitnessView;
 
 use crate::changes::Feed;
 use amaters_cluster::tls::Tls;

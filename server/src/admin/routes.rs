@@ -28,12 +28,14 @@ use super::load::{LoadHistory, PeerLoad};
 use super::members::{ChangeRequest, MembersView};
 use super::metrics::AdminMetrics;
 use super::view::{NodeInfo, StatusView};
+use super::witness::readiness_line;
 use super::{AuthenticatedSignal, RemoteAddress, changes, cluster, control, load, page};
 use crate::apps::AdminApi;
 use crate::changes::Feed;
 use crate::resp::Access;
 use amaters_cluster::error::{RaftError, RaftResult};
 use amaters_cluster::node::Handle;
+use amaters_cluster::witness::WitnessStatus;
 
 /// Time after which a node's loop that does not answer counts as stuck.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -49,6 +51,11 @@ const BODY_BYTES: usize = 64 << 10;
 pub trait StatusSource: Clone + Send + Sync + 'static {
     /// Requests the status from the node's loop.
     fn status(&self) -> impl Future<Output = RaftResult<Status>> + Send;
+
+    /// Requests the status of the witness from the node's loop; `None` without a witness.
+    fn witness_status(&self) -> impl Future<Output = RaftResult<Option<WitnessStatus>>> + Send {
+        async { Ok(None) }
+    }
 
     /// Waits until the node could answer a linearizable read.
     fn confirm_read(&self) -> impl Future<Output = RaftResult<()>> + Send;
@@ -71,6 +78,10 @@ pub trait StatusSource: Clone + Send + Sync + 'static {
 impl StatusSource for Handle {
     async fn status(&self) -> RaftResult<Status> {
         Self::status(self).await
+    }
+
+    async fn witness_status(&self) -> RaftResult<Option<WitnessStatus>> {
+        Self::witness_status(self).await
     }
 
     async fn confirm_read(&self) -> RaftResult<()> {
@@ -112,6 +123,17 @@ pub(super) struct AdminState<S> {
 }
 
 impl<S: StatusSource> AdminState<S> {
+    /// The body of `/status`, or an error.
+    pub(super) async fn view(&self) -> Result<StatusView, String> {
+        let (status, witness) = tokio::join!(self.status(), self.witness());
+        Ok(StatusView { witness: witness.map(Into::into), ..StatusView::new(&status?, &self.info) })
+    }
+
+    /// The status of the witness; `None` without one, or if the node does not answer.
+    async fn witness(&self) -> Option<WitnessStatus> {
+        timeout(ANSWER, self.source.witness_status()).await.ok()?.ok()?
+    }
+
     /// The current status, or an error.
     pub(super) async fn status(&self) -> Result<Status, String> {
         match timeout(ANSWER, self.source.status()).await {
@@ -163,8 +185,8 @@ pub(super) fn router<S: StatusSource>(state: Arc<AdminState<S>>) -> Router {
 }
 
 async fn status<S: StatusSource>(State(state): SharedAdminState<S>) -> Response {
-    match state.status().await {
-        Ok(status) => Json(StatusView::new(&status, &state.info)).into_response(),
+    match state.view().await {
+        Ok(view) => Json(view).into_response(),
         Err(reason) => error(StatusCode::SERVICE_UNAVAILABLE, &reason),
     }
 }
@@ -251,6 +273,11 @@ async fn healthz<S: StatusSource>(State(state): SharedAdminState<S>) -> (StatusC
 /// costs a round of heartbeats for all concurrent reads; with it, the leader reports whether it
 /// accepts writes.
 async fn readyz<S: StatusSource>(State(state): SharedAdminState<S>) -> (StatusCode, String) {
+    let ((code, text), witness) = tokio::join!(readiness(&state), state.witness());
+    (code, text + &readiness_line(witness.map(Into::into)))
+}
+
+async fn readiness<S: StatusSource>(state: &AdminState<S>) -> (StatusCode, String) {
     if !*state.is_open.borrow() {
         return verdict(Err("the client port is closed: this node is starting or stopping".to_owned()));
     }
@@ -265,7 +292,8 @@ async fn readyz<S: StatusSource>(State(state): SharedAdminState<S>) -> (StatusCo
 }
 
 async fn metrics<S: StatusSource>(State(state): SharedAdminState<S>) -> Response {
-    match state.metrics.render(state.status().await.ok().as_ref()) {
+    let (status, witness) = tokio::join!(state.status(), state.witness());
+    match state.metrics.render(status.ok().as_ref(), witness.as_ref()) {
         Ok(text) => ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(reason) => error(StatusCode::INTERNAL_SERVER_ERROR, &reason.to_string()),
     }

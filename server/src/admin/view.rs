@@ -14,6 +14,7 @@ use super::encryption::EncryptionView;
 use super::history::History;
 use super::key_fingerprints::KeyFingerprints;
 use super::members::{MemberView, members_of, unnamed_peers};
+use super::witness::WitnessView;
 use crate::cli::options::MIN_MEMORY;
 use crate::resp::{RespMetrics, Traffic};
 
@@ -147,6 +148,9 @@ pub struct StatusView {
     /// than 0 if it is behind.
     #[serde(default)]
     pub clock_skew_ms: i64,
+    /// The witness of two nodes; null without one.
+    #[serde(default)]
+    pub witness: Option<WitnessView>,
     /// The node's certificate; null without TLS.
     #[serde(default)]
     pub certificate: Option<CertificateView>,
@@ -272,6 +276,7 @@ impl StatusView {
             read_only: info.read_only.clone(),
             states: StatesView::from(&status.states),
             clock_skew_ms: status.clock_skew_ms,
+            witness: None, // the node reports it separately
             certificate: info.tls.as_ref().map(CertificateView::from),
             config: status.config_version.0,
             feature_level: status.level.0,

@@ -221,6 +221,10 @@ fn lack_of_majority(answers: &[NodeAnswer]) -> Option<anyhow::Error> {
         "start one of them with its disk. If they are permanently lost, create a new cluster from the remaining data: `ukehi \
          recover --help`",
     );
+    let witness = crate::admin::witness::why_no_leader(statuses(answers).map(|(_, status)| status));
+    if let Some(reason) = witness.filter(|_| !names.is_empty()) {
+        return Some(anyhow!("the cluster has no leader. {reason}").context(advice));
+    }
     (!names.is_empty())
         .then(|| anyhow!("the cluster has no majority, and no leader: waits for node {}", names.join(", ")))
         .map(|error| error.context(advice))
@@ -314,6 +318,7 @@ pub(crate) mod tests {
             encryption: None,
             states: StatesView::default(),
             clock_skew_ms: 0,
+            witness: None,
             certificate: None,
             clients: None,
             sessions: 0,

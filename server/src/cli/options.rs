@@ -35,6 +35,7 @@ mod summary;
 mod tests;
 mod tls;
 mod variables;
+mod witness;
 
 use consensus::resolve_core;
 pub use encryption::{EncryptionArgs, EncryptionChoice};
@@ -46,6 +47,7 @@ pub use sources::{Origin, UsageError};
 use sources::{Setting, SettingSources};
 pub use tls::TlsArgs;
 pub(super) use variables::TEST_COMPONENT;
+pub use witness::{WitnessArgs, WitnessOptions};
 
 use amaters_cluster::tls::TlsFiles;
 
@@ -103,6 +105,8 @@ pub struct StartOptions {
     pub join: Vec<String>,
     /// Address of this node for other nodes, as `host:port`.
     pub advertise: String,
+    /// The witness of two nodes.
+    pub witness: WitnessOptions,
     /// Settings of the consensus core, except its `seed`.
     pub core: Config,
     /// How the core runs.
@@ -195,6 +199,9 @@ pub struct StartArgs {
     /// Address for other nodes, if this node joins a cluster [default: its --listen address]
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
+    /// The witness of two nodes.
+    #[command(flatten)]
+    pub witness: WitnessArgs,
     /// The keys of the log.
     #[command(flatten)]
     pub encryption: EncryptionArgs,
@@ -338,6 +345,7 @@ impl StartArgs {
             peers,
             join,
             advertise,
+            witness: self.witness.resolve(&sources)?,
             core,
             engine: sources.setting(
                 "engine",

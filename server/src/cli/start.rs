@@ -404,7 +404,7 @@ fn prepared(
         None if options.insecure => builder.without_tls(),
         None => builder,
     };
-    let node = builder.prepare()?;
+    let node = options.witness.add_to(builder)?.prepare()?;
     if options.encryption == EncryptionChoice::OwnKeys
         && let Some(file) = own_key_file(&options.data_dir)
     {

@@ -6,6 +6,7 @@ use comfy_table::{CellAlignment, Table, presets};
 
 use super::nodes::{NodeAnswer, NodeOutcome, ask_all, cluster_of, of_one_cluster, statuses};
 use super::wait_notice::with_wait_notice;
+use crate::admin::witness::witness_lines;
 use crate::admin::{ClusterView, RoleView, Severity, StatusView};
 
 /// Queries all admin addresses concurrently, and prints a table, or a JSON array with `json`.
@@ -24,6 +25,8 @@ pub fn run(admin: &[String], json: bool) -> anyhow::Result<ExitCode> {
     } else {
         println!("{}", table(&answers));
         cluster.iter().for_each(|ClusterView { verdict, .. }| println!("{}. {}", verdict.headline, verdict.detail));
+        let summary = cluster.as_ref().map_or("", |cluster| &cluster.verdict.detail);
+        witness_lines(statuses(&answers).map(|(_, status)| status), summary).iter().for_each(|line| println!("{line}"));
         warnings(&answers).chain(peer_warnings(&answers)).for_each(|warning| println!("{warning}"));
     }
     of_one_cluster(&answers)?;

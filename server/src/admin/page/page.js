@@ -164,6 +164,7 @@ function showMaintenance({ id, may_order, leader, nodes }) {
   const next = certificates.sort((a, b) => a.certificate.days_left - b.certificate.days_left)[0];
   const versions = [...new Set(statuses.map((status) => status.version))];
   const facts = [
+    ...new Set(statuses.map(({ witness }) => witness && `Witness: ${witness.text}.`)),
     ...encryptionFacts(statuses),
     next
       ? `The certificate of node ${next.id} is the next to expire, in ${formatCount(next.certificate.days_left, 'day')}.`

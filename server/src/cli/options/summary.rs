@@ -41,6 +41,7 @@ impl StartOptions {
             ("client-idle-timeout", format!("{:?}", self.client_idle_timeout)),
         ];
         settings.extend(self.core_settings());
+        settings.extend(self.witness.summary());
         if let Some(files) = &self.tls {
             settings.extend([("ca", name(&files.ca)), ("cert", name(&files.cert)), ("key", name(&files.key))]);
         }

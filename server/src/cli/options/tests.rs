@@ -8,6 +8,7 @@ mod precedence;
 mod summary;
 mod tls;
 mod values;
+mod witness;
 
 use std::io::Write as _;
 

@@ -77,7 +77,8 @@ fn every_option_can_be_set_in_the_file() {
 #[test]
 fn every_flag_is_a_key_of_the_file() {
     let said = resolve("", "", "nonsense = 1").expect_err("unknown");
-    let known = "id, data-dir, listen, client, admin, http, peers, join, advertise, key-file, key-env, key-command, \
+    let known = "id, data-dir, listen, client, admin, http, peers, join, advertise, witness, witness-delay, \
+                 key-file, key-env, key-command, \
                  key-credential, no-encryption, ca, cert, key, user, password-file, cluster, insecure, log-format, \
                  log-level, election-timeout-min, election-timeout-max, heartbeat-interval, lease-reads, \
                  max-clock-drift, disk-stall-timeout, failure-threshold, failure-pause, failure-min-deviation, \
