@@ -34,7 +34,7 @@ export function directory(test) {
  * Files of tests run side by side, each with a block of ports of its own. The blocks are below the
  * ports of the tests in other languages, and below those that systems use for outgoing connections.
  */
-const PORTS = { first: 10_000, block: 500, blocks: 16 };
+const PORTS = { first: 11_000, block: 500, blocks: 16 };
 
 /** Listens at a port, or returns `undefined` if it is in use. */
 async function listen(port) {

@@ -2,30 +2,24 @@
 
 use std::thread;
 
-use anyhow::{Result, anyhow};
-
 use crate::steps::StepTimes;
 
-/// Runs both at once. `background` and its programs only get the processor time that `foreground`
-/// leaves, so tests that wait for timers are not delayed.
+/// Runs both at once. On Linux, `background` and its programs only get the processor time that
+/// `foreground` leaves. They still share memory and disk, so neither may measure times.
 pub(crate) fn beside(
     steps: &mut StepTimes,
-    foreground: impl FnOnce(&mut StepTimes) -> Result<()>,
-    background: impl FnOnce(&mut StepTimes) -> Result<()> + Send,
-) -> Result<()> {
+    foreground: impl FnOnce(&mut StepTimes),
+    background: impl FnOnce(&mut StepTimes) + Send,
+) {
     let mut own_steps = StepTimes::default();
-    let outcome = thread::scope(|scope| {
-        let background = scope.spawn(|| {
+    thread::scope(|scope| {
+        scope.spawn(|| {
             lower_priority();
-            background(&mut own_steps)
+            background(&mut own_steps);
         });
-        let foreground = foreground(steps);
-        let background =
-            background.join().map_err(|_| anyhow!("the thread for work in the background has panicked"))?;
-        foreground.and(background)
+        foreground(steps);
     });
     steps.add_background(own_steps);
-    outcome
 }
 
 /// On Linux, this applies to the calling thread, and to the threads and programs that it starts.
@@ -48,15 +42,12 @@ mod tests {
     #[test]
     fn only_the_background_yields_and_its_failure_counts() {
         let (usual, (lowered, told)) = (niceness(), std::sync::mpsc::channel());
-        let foreground = |_: &mut StepTimes| {
-            assert_eq!((told.recv()?, niceness()), ("19".to_owned(), usual));
-            Ok(())
-        };
-        let background = move |_: &mut StepTimes| {
-            lowered.send(niceness())?;
-            anyhow::bail!("it failed")
-        };
-        let error = beside(&mut StepTimes::default(), foreground, background).expect_err("one of them fails");
-        assert_eq!(error.to_string(), "it failed");
+        let mut steps = StepTimes::default();
+        let foreground = |_: &mut StepTimes| assert_eq!((told.recv(), niceness()), (Ok("19".to_owned()), usual));
+        beside(&mut steps, foreground, move |steps| {
+            lowered.send(niceness()).expect("the foreground waits for it");
+            steps.check("compute", || anyhow::bail!("it failed"));
+        });
+        assert_eq!(steps.finish("done").expect_err("one has failed").to_string(), "these steps failed: compute");
     }
 }

@@ -42,24 +42,35 @@ pub(crate) fn conformance(args: &[OsString]) -> Result<()> {
     }
     build_example("conformance")?;
     js::install_if_possible()?;
-    test_hosts()?;
+    test_hosts(Part::Parallel)?;
+    test_hosts(Part::Measuring)?;
     test_faulty_hosts()
 }
 
-/// Runs the suite with all hosts, which were built before.
-pub(crate) fn test_hosts() -> Result<()> {
+/// A part of the suite's cases.
+#[derive(Clone, Copy)]
+pub(crate) enum Part {
+    Parallel,
+    /// Those that need a quiet machine.
+    Measuring,
+}
+
+/// Runs a part of the suite with all hosts, which were built before.
+pub(crate) fn test_hosts(part: Part) -> Result<()> {
     if !js::is_here("python3") {
         println!("skipped: the conformance suite. It needs Python 3.9 or later");
         return Ok(());
     }
-    let hosts = hosts()?;
-    let test = |host: &Host, part: &str| {
+    let (part, at_once) = match part {
+        Part::Parallel => ("parallel", 3),
+        Part::Measuring => ("measuring", 2),
+    };
+    let test = |host: &Host| {
         let mut command = suite(&["--part", part]);
         command.args(host.skips.iter().flat_map(|skip| ["--skip", skip])).args(&host.program);
         host.test(format!("{}, {part} cases", host.name), command)
     };
-    run_tests(hosts.iter().map(|host| test(host, "parallel")).collect(), 3)?;
-    run_tests(hosts.iter().map(|host| test(host, "measuring")).collect(), 2)
+    run_tests(hosts()?.iter().map(test).collect(), at_once)
 }
 
 /// Checks that the suite notices each deliberate fault. This tests the suite, not the hosts, so

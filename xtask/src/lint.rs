@@ -40,7 +40,6 @@ const NPM_PROJECTS: [&str; 3] = ["js", "play", "examples/apps/shop"];
 /// Runs the selected checks, or all if none is selected. A failure does not stop the others.
 pub(crate) fn lint(selected: &[Check], fix: bool) -> Result<()> {
     let mut steps = StepTimes::default();
-    let mut failures = 0;
     for check in Check::value_variants() {
         if !selected.is_empty() && !selected.contains(check) {
             continue;
@@ -53,14 +52,9 @@ pub(crate) fn lint(selected: &[Check], fix: bool) -> Result<()> {
             Check::Spelling => ("spelling", spelling),
             Check::Dependencies => ("dependencies", dependencies),
         };
-        if let Err(error) = steps.run(name, || run(fix)) {
-            eprintln!("error: {error:#}");
-            failures += 1;
-        }
+        steps.check(name, || run(fix));
     }
-    ensure!(failures == 0, "{failures} of the checks above failed");
-    steps.print("all checks passed");
-    Ok(())
+    steps.finish("all checks passed")
 }
 
 fn rust(fix: bool) -> Result<()> {

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::background::beside;
+use crate::conformance::Part;
 use crate::steps::StepTimes;
 use crate::{
-    Failed, cargo, conformance, container, git_dependency, js, package, python, run, setup, target_dir, workspace,
+    Failed, apps, cargo, conformance, container, git_dependency, js, package, python, run, setup, target_dir, workspace,
 };
 
 /// Packages that are built together, so that they share their dependencies.
@@ -50,6 +51,7 @@ pub(crate) fn test(args: &[OsString]) -> Result<()> {
         return test_all();
     }
     package::earlier_component()?;
+    apps::build()?;
     run(cargo_test(&PRODUCTS).args(args))?;
     run(cargo_test(&CORE).args(args))
 }
@@ -61,23 +63,23 @@ fn test_all() -> Result<()> {
     steps.run("build the programs", build_programs)?;
     let (mut products, mut core) = (Vec::new(), Vec::new());
     beside(&mut steps, test_packages, |steps| {
-        products = steps.run("build the tests of the products", || build_tests(&PRODUCTS))?;
-        core = steps.run("build the tests of the core", || build_tests(&CORE))?;
-        Ok(())
-    })?;
+        steps.check("build the examples of apps", apps::build);
+        steps.check("build the tests of the products", || build_tests(&PRODUCTS).map(|built| products = built));
+        steps.check("build the tests of the core", || build_tests(&CORE).map(|built| core = built));
+    });
     let (alone, mut together) = products.into_iter().partition::<Vec<_>, _>(|test| ALONE.contains(&test.name.as_str()));
     together.extend(released_data()?);
     let test_products = |steps: &mut StepTimes| {
-        steps.run("run the tests of the products", || run_tests(together, AT_ONCE))?;
-        steps.run("run tests that measure, one by one", || run_tests(alone, 1))
+        steps.check("run the tests of the products", || run_tests(together, AT_ONCE));
     };
     beside(&mut steps, test_products, |steps| {
-        steps.run("run the tests of the core", || run_tests(core, 2))?;
-        steps.run("use the library from a git URL", git_dependency::test_if_possible)
-    })?;
-    steps.run("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")))?;
-    steps.print("all tests passed");
-    Ok(())
+        steps.check("run the tests of the core", || run_tests(core, 2));
+        steps.check("use the library from a git URL", git_dependency::test_if_possible);
+    });
+    steps.check("run tests that measure, one by one", || run_tests(alone, 1));
+    steps.check("run the conformance cases that measure", || conformance::test_hosts(Part::Measuring));
+    steps.check("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")));
+    steps.finish("all tests passed")
 }
 
 /// Builds the components, and the programs and examples that tests start.
@@ -88,13 +90,12 @@ fn build_programs() -> Result<()> {
 }
 
 /// Tests the packages for Node.js, Python and Debian, which need no test programs of cargo.
-fn test_packages(steps: &mut StepTimes) -> Result<()> {
-    steps.run("test the npm package", js::test_if_possible)?;
-    steps.run("test the Python package", python::test_if_possible)?;
-    steps.run("run the conformance suite with all hosts", conformance::test_hosts)?;
-    steps.run("install the Debian package in containers", container::test_if_possible)?;
+fn test_packages(steps: &mut StepTimes) {
+    steps.check("test the npm package", js::test_if_possible);
+    steps.check("test the Python package", python::test_if_possible);
+    steps.check("run the conformance suite with all hosts", || conformance::test_hosts(Part::Parallel));
+    steps.check("install the Debian package in containers", container::test_if_possible);
     setup::chromium(); // for the node's page
-    Ok(())
 }
 
 /// Builds the program, and tests its Debian package in containers.
