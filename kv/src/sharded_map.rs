@@ -69,6 +69,7 @@ impl ShardedMap {
         let shard = &mut self.shards[shard_of(new)];
         if shard.len() == shard.capacity() {
             load_into_cache(shard.iter()); // it hashes all keys when it grows
+            shard.reserve(1, hash);
         }
         shard.insert_unique(new, stored, hash);
         self.len += 1;

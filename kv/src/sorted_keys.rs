@@ -1,6 +1,6 @@
 //! An ordered set of keys, in pages.
 //!
-//! A page holds the bytes of neighbouring keys in one allocation. So a key takes four bytes more
+//! A page holds the bytes of neighbouring keys in one allocation. So a short key takes four bytes more
 //! than its length, where a tree of single keys takes about fifty.
 
 use std::collections::BTreeMap;
@@ -35,7 +35,8 @@ impl SortedKeys {
         page.insert(place, key);
         if page.len() > PAGE_KEYS || page.bytes.len() > PAGE_BYTES && page.len() > 1 {
             let upper = page.split_off(page.len() / 2);
-            self.0.insert(Key::from_slice(upper.key(0)), upper);
+            let bound = bound_between(page.key(page.len() - 1), upper.key(0));
+            self.0.insert(bound, upper);
         }
     }
 
@@ -55,7 +56,8 @@ impl SortedKeys {
             page.shrink();
             let mut next = Page { bytes: Vec::with_capacity(PAGE_BYTES), ends: Vec::with_capacity(PAGE_KEYS) };
             next.insert(0, key);
-            self.0.insert(Key::from_slice(key), next);
+            let bound = bound_between(page.key(page.len() - 1), key);
+            self.0.insert(bound, next);
         }
         true
     }
@@ -178,6 +180,12 @@ impl Page {
     fn shrink(&mut self) {
         *self = self.clone();
     }
+}
+
+/// The shortest beginning of `upper` that is greater than `lower`.
+fn bound_between(lower: &[u8], upper: &[u8]) -> Key {
+    let common = lower.iter().zip(upper).take_while(|(one, other)| one == other).count();
+    Key::from_slice(&upper[..=common])
 }
 
 /// Makes room for `more` items. A quarter is added to a full vector, which would otherwise double.

@@ -3,17 +3,17 @@
 use amaters_cluster_core::{Committed, LogIndex, StateMachine as _, Term, Timestamp};
 use ukehi_kv::{Condition, KeyValue, Slice, Write};
 
-/// The number of keys. Each is overwritten again and again.
-const KEYS: u64 = 1024;
+/// The number of keys, enough for the map to prefetch them. Each is overwritten again and again.
+const KEYS: u64 = 8192;
 
 /// The number of commands that are applied together.
 const BATCH: u64 = 16;
 
-/// Sets keys to values of 128 bytes.
+/// Creates all keys, and then sets some to values of 128 bytes.
 pub(crate) fn overwrite(writes: u64) {
     let mut map = KeyValue::new();
     let mut index = 0;
-    while index < writes {
+    while index < KEYS + writes {
         let commands: Vec<_> = (index + 1..=index + BATCH).map(command).collect();
         let answers = map.apply(&commands);
         assert!(answers.iter().all(|answer| !answer.is_empty()), "each command has an answer");

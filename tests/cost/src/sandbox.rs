@@ -16,7 +16,11 @@ use crate::cluster::{Core, wall_time};
 /// finds the code in wasmtime's cache, and need not compile it.
 static SANDBOX: LazyLock<Sandbox> = LazyLock::new(|| {
     let mut config = wasmtime::Config::new();
-    config.epoch_interruption(true).cache(Cache::new(CacheConfig::new()).ok());
+    let mut cache = CacheConfig::new();
+    // Otherwise, a thread compresses the code again after some uses, and its instructions count.
+    cache.with_optimized_compression_usage_counter_threshold(u64::MAX);
+    cache.with_directory(std::env::current_exe().expect("a program knows its path").with_file_name("cost-cache"));
+    config.epoch_interruption(true).cache(Some(Cache::new(cache).expect("the folder can be written")));
     config.target(&format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).expect("wasmtime supports it");
     let engine = wasmtime::Engine::new(&config).expect("the settings are valid");
     // No thread increments the epoch, since its instructions would count.

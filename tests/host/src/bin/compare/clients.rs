@@ -8,12 +8,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use ukehi::cli::bench::BenchReport;
 
 use crate::Workload;
 
 const WARM_UP: Duration = Duration::from_secs(1);
+/// The time limit for a request.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A client of a system.
 pub(crate) trait Writer: Send + 'static {
@@ -26,9 +28,8 @@ pub(crate) async fn retry_until<T>(
     deadline: Instant,
     attempt: impl AsyncFn() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    const PATIENCE: Duration = Duration::from_secs(3);
     loop {
-        match tokio::time::timeout(PATIENCE, attempt()).await.context("no answer came").flatten() {
+        match timeout(PATIENCE, attempt()).await.context("no answer came").flatten() {
             Err(_) if Instant::now() < deadline => sleep(Duration::from_millis(50)).await,
             outcome => return outcome,
         }
@@ -73,7 +74,7 @@ async fn run_client(
     while Instant::now() < measured.end {
         let key = format!("key:{:010}", random.u32(0..Workload::KEYS));
         let sent = Instant::now();
-        let outcome = writer.write(&key, &value).await;
+        let outcome = timeout(PATIENCE, writer.write(&key, &value)).await.context("no answer came").flatten();
         let now = Instant::now();
         match outcome {
             Ok(()) if measured.contains(&now) => {

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-/// Child processes and their data directory. Dropping this kills the processes and removes the
-/// data.
+/// Child processes and their data directory. Dropping this kills the processes.
 pub(crate) struct Processes {
     dir: PathBuf,
     children: Vec<(String, Child)>,
