@@ -144,11 +144,13 @@ struct PassedOn {
 fn main() -> ExitCode {
     match run_task(Task::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if let Some(Failed(code)) = error.downcast_ref() => ExitCode::from(*code),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
+        Err(error) => error.downcast::<Failed>().map_or_else(
+            |error| {
+                eprintln!("error: {error:#}");
+                ExitCode::FAILURE
+            },
+            |Failed(code)| ExitCode::from(code),
+        ),
     }
 }
 
