@@ -70,7 +70,7 @@ pub fn run(mut options: StartOptions) -> Result<ExitCode> {
     let signals = StopSignals::listen()?;
     keep_files_private();
     let ports = if options.http.is_some() { 2 } else { 1 }; // each takes this number of clients
-    options.max_clients = open_files::limit_clients(options.max_clients * ports).div_ceil(ports);
+    options.max_clients = open_files::limit_clients(options.max_clients, ports);
     let runtime = io_runtime(io_threads()).context("can't start the threads for I/O")?;
     let ended = runtime.block_on(serve(options, signals));
     runtime.shutdown_background();

@@ -4,18 +4,19 @@
 /// operators and clients that have yet to log in, the journal and snapshots.
 const OTHERS: u64 = 2048;
 
-/// Raises the limit for this number of clients. Returns the number for which there is room.
+/// Raises the limit for this number of clients at each of `ports`. Returns the number for which
+/// there is room.
 #[cfg(unix)]
-pub(super) fn limit_clients(max_clients: usize) -> usize {
+pub(super) fn limit_clients(max_clients: usize, ports: usize) -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = (max_clients as u64).saturating_add(OTHERS);
+    let wanted = ((max_clients * ports) as u64).saturating_add(OTHERS);
     let Some(current) = current.filter(|current| *current < wanted) else { return max_clients };
     let raised = maximum.map_or(wanted, |maximum| wanted.min(maximum));
     // Some systems have a lower maximum than they report, so common limits are tried as well.
     let raise = |limit: &u64| setrlimit(Resource::Nofile, Rlimit { current: Some(*limit), maximum }).is_ok();
     let limit = [raised, 10_240, 4096].into_iter().filter(|limit| *limit > current).find(raise).unwrap_or(current);
-    let clients = clients_within(limit, max_clients);
+    let clients = clients_within(limit, max_clients * ports).div_ceil(ports);
     if clients < max_clients {
         tracing::warn!(
             "at most {clients} clients can connect instead of {max_clients}, since the process may open {limit} files. \
@@ -35,7 +36,7 @@ fn clients_within(limit: u64, max_clients: usize) -> usize {
 
 /// Other systems have no such limit.
 #[cfg(not(unix))]
-pub(super) fn limit_clients(max_clients: usize) -> usize {
+pub(super) fn limit_clients(max_clients: usize, _ports: usize) -> usize {
     max_clients
 }
 
