@@ -13,7 +13,7 @@ use crate::{js, package, python, target_dir, workspace};
 /// The component through which tests call `wasi:keyvalue`.
 pub(crate) const PROBE: &str = "keyvalue-probe";
 /// The members of the workspace that are components.
-pub(crate) const RUST: [&str; 2] = ["counter", PROBE];
+pub(crate) const RUST: [&str; 4] = ["counter", PROBE, "app-hello", "app-probe"];
 
 /// Builds the components that are out of date. One whose tools can't be installed is skipped.
 pub(crate) fn build() -> Result<()> {
