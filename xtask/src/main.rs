@@ -129,7 +129,7 @@ enum Task {
     /// path of Valkey's source code. Needs Tcl
     Compat(PassedOn),
     /// Compares the speed with other systems on this machine. Arguments are passed to the benchmark:
-    /// see `--help`. With `--sealing` first, measures the encryption of log entries
+    /// see `--help`. With `--sealing` first, measures the encryption of log entries; with `--apps`, apps
     Bench(PassedOn),
 }
 
@@ -188,6 +188,11 @@ fn run_task(task: Task) -> Result<()> {
         Task::Fuzz { target, minutes } => fuzz::fuzz(target, minutes),
         Task::Bench(PassedOn { args }) if args.first().is_some_and(|first| first == "--sealing") => {
             bench_sealing(&args[1..])
+        }
+        Task::Bench(PassedOn { args }) if args.first().is_some_and(|first| first == "--apps") => {
+            apps::build()?;
+            run(cargo("build").args(["--release", "--package", "ukehi"]))?;
+            run_program("amaters-cluster-host-tests", "bench_apps", args.into_iter().skip(1))
         }
         Task::Conformance(PassedOn { args }) => conformance::conformance(&args),
         Task::Soak(PassedOn { args }) => {
