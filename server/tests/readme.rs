@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,25 +15,36 @@ struct ReadmeShell {
     client: SocketAddr,
     admin: SocketAddr,
     listen: SocketAddr,
+    http: SocketAddr,
     started: Vec<Child>,
 }
 
 impl ReadmeShell {
     fn new() -> Self {
-        let sockets = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let [client, admin, listen] = sockets.map(|socket| socket.local_addr().expect("it has an address"));
-        Self { dir: tempfile::tempdir().expect("a directory"), client, admin, listen, started: Vec::new() }
+        let sockets = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let [client, admin, listen, http] = sockets.map(|socket| socket.local_addr().expect("it has an address"));
+        Self { dir: tempfile::tempdir().expect("a directory"), client, admin, listen, http, started: Vec::new() }
     }
 
     fn follow(&mut self, line: &str) {
         let (command, expected) = line.split_once('#').map_or((line, ""), |(line, comment)| (line, comment.trim()));
+        let command = command.replace("127.0.0.1:8080", &self.http.to_string());
         let words: Vec<_> = command.split_whitespace().collect();
         match words[..] {
-            ["cargo", "xtask", "test"] => {} // this test is a part of it
+            ["cargo", "xtask", "test" | "apps"] => {} // the first one runs the second, and this test
             ["cargo", "xtask", "demo"] => self.says(&["demo"], "acknowledged 10000, lost 0"),
             ["cargo", "run", "--release", "--", "start", ..] => self.start(&words[4..]),
             ["cargo", "run", "--release", "--", "status"] => {
                 self.says(&["status", "--admin", &self.admin.to_string()], "leader");
+            }
+            ["cargo", "run", "--release", "--", "app", "deploy", file, ref flags @ ..] => {
+                let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..").join(&file["target/".len()..]);
+                let (built, admin) = (built.display().to_string(), self.admin.to_string());
+                self.says(&[&["app", "deploy", &built, "--admin", &admin], flags].concat(), "counter");
+            }
+            ["curl", url] => {
+                let body = ureq::get(url).call().expect("it answers").body_mut().read_to_string().expect("it is text");
+                assert_eq!(body.trim(), expected, "{line}");
             }
             ["redis-cli", "-p", "6391", ..] => assert_eq!(self.ask(&words[3..]), expected, "{line}"),
             _ => panic!("the README has a command that nobody has tried: {line}"),
@@ -52,7 +64,16 @@ impl ReadmeShell {
         assert!(output.status.success() && said.contains(expected), "{args:?}: {said}{errors}");
     }
 
+    fn stop(&mut self) {
+        for mut child in self.started.drain(..) {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    /// Starts a node, in the place of the one before.
     fn start(&mut self, args: &[&str]) {
+        self.stop();
         let mut command = self.ukehi(args);
         for (variable, address) in
             [("UKEHI_CLIENT", self.client), ("UKEHI_ADMIN", self.admin), ("UKEHI_LISTEN", self.listen)]
@@ -79,10 +100,7 @@ impl ReadmeShell {
 
 impl Drop for ReadmeShell {
     fn drop(&mut self) {
-        for child in &mut self.started {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.stop();
     }
 }
 
@@ -96,6 +114,6 @@ fn commands_in_the_readme_work() {
             commands += 1;
         }
     }
-    assert!(commands >= 7, "the README has lost its commands");
+    assert!(commands >= 11, "the README has lost its commands");
     assert!(reader.dir.path().join("data.key").exists(), "the key is where the README says");
 }
