@@ -59,17 +59,21 @@ impl WitnessView {
     }
 }
 
-/// A line for `ukehi status` for each view of the witness that the summary does not have already.
+/// A line for `ukehi status` for each view of the witness that the summary does not have already. It
+/// says that all is well only if all nodes do.
 pub(crate) fn witness_lines<'a>(statuses: impl Iterator<Item = &'a StatusView>, summary: &str) -> Vec<String> {
-    let views: Vec<_> = views(statuses).collect();
-    let are_equal = views.iter().all(|(_, view)| view.text == views[0].1.text);
+    let statuses: Vec<_> = statuses.filter(|status| !status.removed).collect();
+    let views: Vec<_> = views(statuses.iter().copied()).collect();
     let summary = summary.to_lowercase();
     let untold = views.iter().filter(|(_, view)| !summary.contains(&view.text.to_lowercase()));
-    let line = |(id, view): &(u64, &WitnessView)| {
-        let whose = if are_equal { String::new() } else { format!(", as node {id} sees it") };
-        format!("witness{whose}: {}", view.text)
-    };
-    untold.map(line).take(if are_equal { 1 } else { views.len() }).collect()
+    let needs_all = views.iter().any(|(_, view)| view.needs_attention());
+    let without = statuses.iter().filter(|status| needs_all && status.witness.is_none());
+    let without = without.map(|status| format!("witness: node {} was started without --witness", status.id));
+    if views.iter().all(|(_, view)| view.text == views[0].1.text) {
+        return untold.take(1).map(|(_, view)| format!("witness: {}", view.text)).chain(without).collect();
+    }
+    let problems = untold.filter(|(_, view)| view.needs_attention());
+    problems.map(|(id, view)| format!("witness, as node {id} sees it: {}", view.text)).chain(without).collect()
 }
 
 /// The second line of `/readyz`; empty while the witness needs no attention.

@@ -67,12 +67,13 @@ fn the_summary_of_a_pair_without_a_leader_names_the_node_with_the_newer_writes()
 
 #[test]
 fn the_status_has_each_view_once() {
-    let (ready, unused) = (|id| node(id, WitnessState::Ready), node(2, WitnessState::Unused));
+    let (ready, missing) = (|id| node(id, WitnessState::Ready), node(2, WitnessState::Missing));
     assert_eq!(witness_lines([ready(1), ready(2)].iter(), ""), ["witness: reachable, not in use"]);
-    let summary = unused.witness.as_ref().expect("it has one").sentence(2);
-    assert_eq!(
-        witness_lines([ready(1), unused].iter(), &summary),
-        ["witness, as node 1 sees it: reachable, not in use"]
-    );
+    let view = missing.witness.clone().expect("it has one");
+    let pair = [ready(1), missing];
+    assert_eq!(witness_lines(pair.iter(), ""), [format!("witness, as node 2 sees it: {}", view.text)]);
+    assert_eq!(witness_lines(pair.iter(), &view.sentence(2)), [""; 0], "node 1 must not seem safe to stop");
+    let lines = witness_lines([node(1, WitnessState::Preparing), status(2, RoleView::Leader)].iter(), "");
+    assert_eq!(lines[1], "witness: node 2 was started without --witness");
     assert_eq!(witness_lines([status(1, RoleView::Leader)].iter(), ""), [""; 0]);
 }
