@@ -185,3 +185,13 @@ fn a_node_that_acts_alone_is_no_majority_for_its_own_state() {
     cluster.restart(NODE_2);
     wait(&mut cluster, SECOND * 60, "an alarm", |cluster| node(cluster, NODE_1).state_status().no_majority);
 }
+
+#[test]
+fn a_node_that_is_behind_says_so_if_the_holder_has_lost_its_disk() {
+    let mut cluster = node_1_alone();
+    cluster.crash(NODE_1, 0);
+    cluster.wipe(NODE_1);
+    [NODE_1, NODE_2].into_iter().for_each(|id| cluster.restart(id));
+    cluster.run(SECOND * 5);
+    assert!(line(&cluster, NODE_2).contains("it runs, but has lost its data"), "{}", line(&cluster, NODE_2));
+}

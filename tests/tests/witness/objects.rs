@@ -2,6 +2,7 @@
 
 use amaters_cluster_core::Term;
 use amaters_cluster_core::witness::WitnessRecord;
+use amaters_cluster_tests::cluster::WitnessCall;
 
 use super::*;
 
@@ -75,6 +76,7 @@ fn the_holder_replaces_an_old_copy_within_ten_seconds() {
     cluster.witness.put(first);
     cluster.run(SECOND * 10 + STEP);
     assert_eq!((record(&cluster).holder, cluster.leader()), (NODE_1, Some(NODE_1)));
+    assert!(logged(&mut cluster).iter().any(|line| line.contains("an old copy of the object was put back")));
 }
 
 #[test]
@@ -112,4 +114,61 @@ fn a_delay_out_of_range_is_refused() {
     let error = node.enable_witness(Duration::ZERO).expect_err("it is too short");
     assert_eq!(error.to_string(), "witness_delay is 0 ms: expected 1 ms to 3600000 ms");
     assert!(node.enable_witness(Duration::MAX).is_err());
+}
+
+#[test]
+fn two_nodes_that_an_old_copy_has_elected_in_one_term_do_not_both_go_on() {
+    let mut cluster = pair();
+    let first = cluster.witness.versions[0].clone();
+    cluster.crash(NODE_1, 0);
+    write(&mut cluster, NODE_2);
+    cluster.witness.put(first);
+    cluster.isolate(NODE_1);
+    cluster.restart(NODE_1);
+    cluster.run(SECOND * 25);
+    let leaders = [NODE_1, NODE_2].into_iter().filter(|id| node(&cluster, *id).leader() == *id);
+    assert_eq!(leaders.count(), 1);
+    assert!(logged(&mut cluster).iter().any(|line| line.starts_with("ALARM: witness: the object was changed")));
+}
+
+#[test]
+fn a_node_is_elected_although_writes_take_seconds_and_reads_no_time() {
+    let mut cluster = pair();
+    cluster.witness.is_stalled = true;
+    cluster.crash(NODE_1, 0);
+    // For each write on its way, oldest first, the time until it lands.
+    let mut writes = std::collections::VecDeque::new();
+    for _ in 0..3000 {
+        cluster.run(STEP);
+        while let Some(read) = cluster.witness.calls.iter().position(|call| call.write.is_none()) {
+            cluster.read_object(read, 0);
+            cluster.answer_request(read);
+        }
+        writes.resize(cluster.witness.calls.len(), SECOND * 5);
+        writes.iter_mut().for_each(|left| *left -= STEP);
+        if writes.pop_front_if(|left| left.is_zero()).is_some() {
+            cluster.serve_witness();
+        }
+    }
+    assert_eq!(cluster.leader(), Some(NODE_2));
+}
+
+#[test]
+fn a_hold_that_lands_after_the_other_node_is_back_is_released_soon() {
+    let mut cluster = pair();
+    cluster.isolate(NODE_2);
+    let (node_1_writes, mut late) = (|call: &WitnessCall| call.node == NODE_1 && call.write.is_some(), None);
+    cluster.witness.is_stalled = true;
+    while late.is_none() {
+        cluster.run(STEP);
+        late = cluster.witness.calls.extract_if(.., |call| node_1_writes(call)).next().and_then(|call| call.write);
+        cluster.witness.calls.retain(|call| call.node == NODE_1);
+        cluster.serve_witness();
+    }
+    cluster.heal();
+    cluster.witness.is_stalled = false;
+    wait_until_ready(&mut cluster, SECOND * 5);
+    cluster.run(SECOND * 5);
+    cluster.witness.put(late.map(|write| write.bytes));
+    wait(&mut cluster, SECOND * 11, "a release", |cluster| record(cluster).holder.is_none());
 }

@@ -11,6 +11,9 @@ use crate::types::{Instant, LogIndex, NodeId};
 /// The seconds for which a leader without a majority waits for the witness, after the delay.
 const HOLD_SECONDS: u32 = 3;
 
+/// The seconds by which a peer that keeps up may be behind, however long the delay is.
+const LAG_SECONDS: u32 = 3;
+
 /// A node's contact with the other voter.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contact {
@@ -18,7 +21,7 @@ pub(super) struct Contact {
     at: Option<Instant>,
     /// The commit index that the leader's peer has to reach next, and since when.
     target: (LogIndex, Instant),
-    /// Since when the leader's peer answers, has space, and reaches each target within the delay.
+    /// Since when the leader's peer answers, has space, and reaches each target in time.
     keeps_up_since: Option<Instant>,
 }
 
@@ -54,9 +57,10 @@ impl Node {
             contact.target = (self.log.commit_index(), self.now);
         }
         let silence = self.now.since(self.membership.reached_without_witness(&self.directories, heard_at));
+        let longest_lag = (witness.second * LAG_SECONDS).max(self.config.election_timeout_max);
         let keeps_up = !stored.is_none()
             && silence < self.config.election_timeout_max
-            && self.now.since(contact.target.1) < witness.delay;
+            && self.now.since(contact.target.1) < witness.delay.min(longest_lag);
         contact.keeps_up_since = keeps_up.then(|| contact.keeps_up_since.unwrap_or(self.now));
     }
 

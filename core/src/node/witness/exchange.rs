@@ -28,8 +28,11 @@ pub(super) struct Exchange {
     ended_at: Instant,
     /// The number of requests since all was in order.
     tries: u32,
-    /// The number of requests in a row that got no answer in time.
-    timeouts: u32,
+    /// The numbers of reads and of writes in a row that got no answer in time. Storage may answer
+    /// reads at once, and take seconds for writes.
+    timeouts: [u32; 2],
+    /// When a write has last failed. It may still land.
+    write_failed_at: Option<Instant>,
     /// Why the last read has failed.
     read_error: Option<String>,
     /// Why the last write has failed. A successful read does not show that the next one will work.
@@ -91,15 +94,17 @@ impl Exchange {
 
     /// Ends the request if it has an answer, or has waited too long. Returns a successful answer.
     pub(super) fn take_answer(&mut self, now: Instant, second: Duration) -> Option<Answer> {
-        let timeout = || second * (TIMEOUT_SECONDS << self.timeouts.min(MAX_DOUBLINGS));
+        let timeouts = &mut self.timeouts[usize::from(self.awaited.as_ref()?.is_write)];
+        let timeout = second * (TIMEOUT_SECONDS << (*timeouts).min(MAX_DOUBLINGS));
         let Awaited { is_write, outcome, .. } =
-            self.awaited.take_if(|it| it.outcome.is_some() || now.since(it.sent_at) >= timeout())?;
-        let timeouts = if outcome.is_some() { 0 } else { self.timeouts.saturating_add(1) };
-        let outcome = outcome.unwrap_or_else(|| Err(format!("no answer within {} ms", timeout().as_millis())));
-        (self.ended_at, self.timeouts) = (now, timeouts);
+            self.awaited.take_if(|it| it.outcome.is_some() || now.since(it.sent_at) >= timeout)?;
+        *timeouts = if outcome.is_some() { 0 } else { timeouts.saturating_add(1) };
+        let outcome = outcome.unwrap_or_else(|| Err(format!("no answer within {} ms", timeout.as_millis())));
+        self.ended_at = now;
         let error = outcome.as_ref().err().map(|error| one_line(error));
         self.failures += u64::from(error.is_some());
         if is_write {
+            self.write_failed_at = error.is_some().then_some(now);
             (self.read_error, self.write_error) = (None, error);
         } else {
             self.read_error = error;
@@ -128,9 +133,9 @@ impl Exchange {
         (self.tries, self.write_error) = (0, None);
     }
 
-    /// Whether no request was sent since all was in order.
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.tries == 0
+    /// Whether no request was sent since all was in order, and no write has failed within this time.
+    pub(super) fn is_at_rest(&self, now: Instant, time: Duration) -> bool {
+        self.tries == 0 && self.write_failed_at.is_none_or(|failed_at| now.since(failed_at) >= time)
     }
 }
 

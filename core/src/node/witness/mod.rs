@@ -84,6 +84,9 @@ pub(crate) struct Witness {
     open: Option<(Step, WitnessRecord)>,
     /// This node's last write that it has read back.
     confirmed: Option<WitnessRecord>,
+    /// What the open write replaces, if this node has found it in the place of its own while it acts
+    /// alone.
+    replaces: Option<WitnessRecord>,
     /// The step that was needed at the last tick.
     step: Option<Step>,
     /// Whether the object has changed while this node acted alone, until there is a leader again.
@@ -218,7 +221,7 @@ impl Node {
             _ if matches!(step, Some(Step::Vote | Step::Hold)) => 1,
             Some(_) if is_alone => CLOSE_WATCH_SECONDS,
             Some(record) if !record.holder.is_none() => RELEASE_WATCH_SECONDS,
-            Some(_) if witness.exchange.is_at_rest() => WATCH_SECONDS,
+            Some(_) if witness.exchange.is_at_rest(self.now, witness.second * WATCH_SECONDS) => WATCH_SECONDS,
             _ => CLOSE_WATCH_SECONDS,
         };
         witness.exchange.read_if_due(self.now, witness.second, seconds, is_in_order);

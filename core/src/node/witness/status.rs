@@ -14,6 +14,9 @@ const SETUP_SECONDS: u32 = 5;
 const OTHER_ID: &str = "it has another id than the cluster's configuration. Check that both nodes name the same \
                         witness. While both run, the leader replaces the object";
 
+const LOST_DISK: &str = "it runs, but has lost its data. Start it with its old disk, or run `ukehi recover` at this \
+                         node, which goes on without these writes";
+
 /// A state, the node that it speaks of, and what is wrong.
 type Summary<'a> = (WitnessState, NodeId, Option<&'a str>);
 
@@ -81,7 +84,7 @@ impl Node {
             Some(Found::Foreign(reason)) => (WitnessState::Foreign, NodeId::NONE, Some(reason)),
             Some(Found::Named(record, _)) if stands_still && self.is_behind(record) => {
                 let node = if record.is_held_against(self.config.id) { record.holder } else { self.other_voter() };
-                (WitnessState::Behind, node, None)
+                (WitnessState::Behind, node, self.has_lost_its_log(node).then_some(LOST_DISK))
             }
             Some(Found::Missing) if is_expected && error.is_none() => (WitnessState::Missing, NodeId::NONE, None),
             Some(Found::Outdated(_)) if is_expected && error.is_none() => {

@@ -1,6 +1,7 @@
 //! Vote, hold and release: when a node sends them, and what follows from the object that it reads.
 
 use super::{Found, Witness};
+use crate::io::LogLevel;
 use crate::mutations::Mutation;
 use crate::node::Node;
 use crate::node::receive::MAX_TERM_LEAP;
@@ -107,6 +108,7 @@ impl Node {
             let term = if step == Step::Vote { term.next() } else { term };
             return self.confirm(witness, step, WitnessRecord { term, ..record });
         }
+        witness.replaces = (step == Step::Hold && self.membership.acts_alone()).then_some(record);
         self.write_object(witness, step, Some(version));
         if step == Step::Hold && self.config.has_mutation(Mutation::AloneBeforeReadBack) {
             self.membership.act_alone(self.config.id, record.id);
@@ -189,7 +191,10 @@ impl Node {
         witness.exchange.rest();
         let (term, leads) = (self.persistent.current_term, matches!(self.role, Role::Leader(_)));
         match step {
-            Step::Hold if leads && record.term == term => self.membership.act_alone(self.config.id, record.id),
+            Step::Hold if leads && record.term == term => {
+                self.membership.act_alone(self.config.id, record.id);
+                self.report_old_copy(witness);
+            }
             Step::Vote if leads || !self.may_campaign() => {}
             Step::Vote if record.term == term.next() => {
                 // It leads when its own vote and its log are durable, as after any election.
@@ -205,6 +210,21 @@ impl Node {
             Step::Create => witness.new_object.exists(),
             Step::Release => self.membership.end_acting_alone(), // only a mutation has not ended it before
             Step::Vote | Step::Hold | Step::Name => {}
+        }
+    }
+
+    /// Handles a repeated hold that has landed. So the read before it was not stale: the object was
+    /// changed. If the other node was elected for the same term by that, this one stops leading. Its
+    /// next vote write has a later term, which ends the other's leadership.
+    fn report_old_copy(&mut self, witness: &mut Witness) {
+        let Some(replaced) = witness.replaces.take() else { return };
+        if replaced.is_held_against(self.config.id) && replaced.term == self.persistent.current_term {
+            witness.alarm = true;
+            self.become_follower(NodeId::NONE);
+        } else {
+            let what = "witness: an old copy of the object was put back, and this node has replaced it. Never \
+                        restore the object: the cluster can lose writes by that";
+            self.note(LogLevel::Warn, what.to_owned());
         }
     }
 
