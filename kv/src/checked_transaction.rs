@@ -8,11 +8,11 @@ use amaters_cluster_core::{EntryId, LogIndex, SUPPORTED_LEVEL};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes as Slice;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::codec::{CHECKED_TRANSACTION_TAG, decode, encode};
 use super::transaction::{check, failed, level};
-use super::{Database, Failure, KeyValue, MAX_SCAN_COUNT, Step};
+use super::{Database, Failure, KeyValue, MAX_KEYS_BYTES, MAX_KEYS_COUNT, MAX_SCAN_COUNT, Step};
 
 /// Maximum number of keys that [`Expected::Keys`] examines: those of a scan, and as many that have
 /// expired.
@@ -20,6 +20,9 @@ const MAX_RANGE_KEYS: usize = 2 * MAX_SCAN_COUNT as usize;
 
 /// Steps that are applied together if all expectations hold. The result is an
 /// [`Outcome::Done`](crate::Outcome::Done) or a [`Conflict`]. It needs [`Database::LEVEL`].
+///
+/// Its ranges together may examine as many keys as one [`Query::Keys`](crate::Query::Keys). Beyond
+/// that, it fails with [`Failure::TooManyKeys`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckedTransaction<'a> {
     /// What must be true before the first step.
@@ -67,6 +70,26 @@ pub struct Conflict {
     pub expectation: u64,
 }
 
+/// The keys that the ranges of one transaction have examined.
+#[derive(Default)]
+struct Examined {
+    keys: usize,
+    bytes: usize,
+}
+
+impl Examined {
+    /// Counts a key, and returns whether it is within the limits.
+    fn add(&mut self, key: &[u8]) -> bool {
+        self.keys += 1;
+        self.bytes += key.len();
+        self.is_within_limits()
+    }
+
+    fn is_within_limits(&self) -> bool {
+        self.keys <= MAX_KEYS_COUNT && self.bytes <= MAX_KEYS_BYTES
+    }
+}
+
 impl<'a> CheckedTransaction<'a> {
     /// Encodes the transaction as a command or query.
     #[must_use]
@@ -84,12 +107,12 @@ impl Expected<'_> {
     /// The hash of keys that are in order: its high and its low half.
     #[must_use]
     pub fn hash_of_keys<'k>(keys: impl IntoIterator<Item = &'k [u8]>) -> (u64, u64) {
-        let mut bytes = Vec::new();
+        let mut hasher = Xxh3::new();
         for key in keys {
-            bytes.extend_from_slice(&(key.len() as u64).to_le_bytes());
-            bytes.extend_from_slice(key);
+            hasher.update(&(key.len() as u64).to_le_bytes());
+            hasher.update(key);
         }
-        let [a, b, c, d, e, f, g, h, low @ ..] = xxh3_128(&bytes).to_be_bytes();
+        let [a, b, c, d, e, f, g, h, low @ ..] = hasher.digest128().to_be_bytes();
         (u64::from_be_bytes([a, b, c, d, e, f, g, h]), u64::from_be_bytes(low))
     }
 }
@@ -118,13 +141,15 @@ impl KeyValue {
         let CheckedTransaction { expected, steps } =
             CheckedTransaction::decode(bytes).ok_or_else(|| failed(Failure::NotUnderstood))?;
         check([], steps.iter().map(|(_, step)| step)).map_err(failed)?;
-        match expected.iter().position(|(database, expected)| !self.holds(*database, expected)) {
+        let mut examined = Examined::default();
+        match expected.iter().position(|(database, expected)| !self.holds(*database, expected, &mut examined)) {
+            _ if !examined.is_within_limits() => Err(failed(Failure::TooManyKeys)),
             None => Ok(steps),
             Some(position) => Err(encode(CHECKED_TRANSACTION_TAG, &Conflict { expectation: position as u64 }, 0)),
         }
     }
 
-    fn holds(&self, database: Database, expected: &Expected<'_>) -> bool {
+    fn holds(&self, database: Database, expected: &Expected<'_>, examined: &mut Examined) -> bool {
         let view = self.view_of(database);
         match *expected {
             Expected::Value { key, value } => view.value(key) == value.map(|value| &value[..]),
@@ -135,8 +160,10 @@ impl KeyValue {
                 let keys = view.table.keys_between(Bound::Included(from), Bound::Unbounded);
                 let mut keys = keys.take_while(|key| before.is_none_or(|before| *key < &before[..]));
                 let is_live = |key: &&[u8]| !view.has_expired_keys() || view.live(key).is_some();
-                Expected::hash_of_keys(keys.by_ref().take(MAX_RANGE_KEYS).filter(is_live)) == hash
+                let allowed = keys.by_ref().take(MAX_RANGE_KEYS).take_while(|key| examined.add(key));
+                Expected::hash_of_keys(allowed.filter(is_live)) == hash
                     && keys.next().is_none()
+                    && examined.is_within_limits()
             }
         }
     }

@@ -64,6 +64,22 @@ fn a_range_conflicts_with_new_and_removed_keys_only() {
 }
 
 #[test]
+fn the_ranges_of_a_transaction_share_one_limit() {
+    let long = vec!["k".repeat(MAX_KEYS_BYTES / 128)];
+    let many = (0..MAX_KEYS_COUNT / 100).map(|key| format!("k{key:04}")).collect();
+    for (keys, fitting) in [(long, 128), (many, 100)] {
+        let mut map = KeyValue::new();
+        keys.iter().for_each(|key| set(&mut map, Database::ZERO, key, ""));
+        let hash = Expected::hash_of_keys(keys.iter().map(String::as_bytes));
+        let range = Expected::Keys { from: slice("k"), before: Some(slice("l")), hash };
+        assert_eq!(conflict(&mut map, &vec![range.clone(); fitting]), None);
+        let expected = vec![(Database::ZERO, range); fitting + 1];
+        let result = write(&mut map, &CheckedTransaction { expected, steps: Vec::new() }.encode());
+        assert_eq!(Reply::decode(&result), Some(Reply::Failed(Failure::TooManyKeys)));
+    }
+}
+
+#[test]
 fn the_bytes_are_those_of_the_format() {
     let expected = vec![
         (Database::RESERVED, Expected::Value { key: slice("a"), value: Some(slice("1")) }),
