@@ -30,7 +30,10 @@ macro_rules! common {
             Imports::add_to_linker::<T, HasOperations>(linker, |data| Operations(data.keyvalue()))
         }
 
-        fn answer<T>(result: CallResult<T>) -> Answer<T> {
+        fn answer<T>(result: CallResult<T>, operations: &mut Operations<'_>) -> Answer<T> {
+            if let Err(CallError::Store(error)) = &result {
+                operations.0.ctx.last_error = Some(error.to_string());
+            }
             match result {
                 Ok(value) => Ok(Ok(value)),
                 Err(CallError::Store(Error::NoSuchStore)) => Ok(Err(store::Error::NoSuchStore)),
@@ -42,25 +45,25 @@ macro_rules! common {
 
         impl store::Host for Operations<'_> {
             $($async)? fn open(&mut self, identifier: String) -> Answer<Resource<Bucket>> {
-                answer(self.open_bucket(&identifier))
+                answer(self.open_bucket(&identifier), self)
             }
         }
 
         impl store::HostBucket for Operations<'_> {
             $($async)? fn get(&mut self, bucket: Resource<Bucket>, key: String) -> Answer<Option<Vec<u8>>> {
-                answer($wait!(self.get_value(bucket, &key)))
+                answer($wait!(self.get_value(bucket, &key)), self)
             }
 
             $($async)? fn set(&mut self, bucket: Resource<Bucket>, key: String, value: Vec<u8>) -> Answer<()> {
-                answer($wait!(self.set_value(bucket, &key, value)))
+                answer($wait!(self.set_value(bucket, &key, value)), self)
             }
 
             $($async)? fn delete(&mut self, bucket: Resource<Bucket>, key: String) -> Answer<()> {
-                answer($wait!(self.delete_key(bucket, &key)))
+                answer($wait!(self.delete_key(bucket, &key)), self)
             }
 
             $($async)? fn exists(&mut self, bucket: Resource<Bucket>, key: String) -> Answer<bool> {
-                answer($wait!(self.has_key(bucket, &key)))
+                answer($wait!(self.has_key(bucket, &key)), self)
             }
 
             $($async)? fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
@@ -95,17 +98,17 @@ macro_rules! draft2 {
                 cursor: Option<String>,
             ) -> Answer<store::KeyResponse> {
                 let page = $wait!(self.page(bucket, cursor.as_deref()));
-                answer(page.map(|page| store::KeyResponse { keys: page.keys, cursor: page.cursor }))
+                answer(page.map(|page| store::KeyResponse { keys: page.keys, cursor: page.cursor }), self)
             }
         }
 
         impl atomics::Host for Operations<'_> {
             $($async)? fn increment(&mut self, bucket: Resource<Bucket>, key: String, delta: i64) -> Answer<i64> {
-                answer($wait!(self.add(bucket, &key, delta)))
+                answer($wait!(self.add(bucket, &key, delta)), self)
             }
 
             $($async)? fn swap(&mut self, cas: Resource<Cas>, value: Vec<u8>) -> Answer<(), atomics::CasError> {
-                Ok(match answer($wait!(self.try_swap(cas, value)))? {
+                Ok(match answer($wait!(self.try_swap(cas, value)), self)? {
                     Ok(None) => Ok(()),
                     Ok(Some(cas)) => Err(atomics::CasError::CasFailed(cas)),
                     Err(error) => Err(atomics::CasError::StoreError(error)),
@@ -115,11 +118,11 @@ macro_rules! draft2 {
 
         impl atomics::HostCas for Operations<'_> {
             $($async)? fn new(&mut self, bucket: Resource<Bucket>, key: String) -> Answer<Resource<Cas>> {
-                answer($wait!(self.read_for_swap(bucket, &key)))
+                answer($wait!(self.read_for_swap(bucket, &key)), self)
             }
 
             $($async)? fn current(&mut self, cas: Resource<Cas>) -> Answer<Option<Vec<u8>>> {
-                answer(self.value_read(&cas))
+                answer(self.value_read(&cas), self)
             }
 
             $($async)? fn drop(&mut self, cas: Resource<Cas>) -> wasmtime::Result<()> {
@@ -134,7 +137,7 @@ macro_rules! draft2 {
                 bucket: Resource<Bucket>,
                 keys: Vec<String>,
             ) -> Answer<Vec<(String, Option<Vec<u8>>)>> {
-                answer($wait!(self.get_values(bucket, keys)))
+                answer($wait!(self.get_values(bucket, keys)), self)
             }
 
             batch_writes!($wait $(, $async)?);
@@ -160,13 +163,13 @@ macro_rules! draft {
                 cursor: Option<u64>,
             ) -> Answer<store::KeyResponse> {
                 let page = $wait!(self.numbered_page(bucket, cursor.unwrap_or(0)));
-                answer(page.map(|(keys, cursor)| store::KeyResponse { keys, cursor }))
+                answer(page.map(|(keys, cursor)| store::KeyResponse { keys, cursor }), self)
             }
         }
 
         impl atomics::Host for Operations<'_> {
             $($async)? fn increment(&mut self, bucket: Resource<Bucket>, key: String, delta: u64) -> Answer<u64> {
-                answer($wait!(self.add_unsigned(bucket, &key, delta)))
+                answer($wait!(self.add_unsigned(bucket, &key, delta)), self)
             }
         }
 
@@ -177,7 +180,8 @@ macro_rules! draft {
                 keys: Vec<String>,
             ) -> Answer<Vec<Option<(String, Vec<u8>)>>> {
                 let entries = $wait!(self.get_values(bucket, keys));
-                answer(entries.map(|entries| entries.into_iter().map(|(key, value)| Some((key, value?))).collect()))
+                let found = |(key, value): (String, Option<Vec<u8>>)| Some((key, value?));
+                answer(entries.map(|entries| entries.into_iter().map(found).collect()), self)
             }
 
             batch_writes!($wait $(, $async)?);
@@ -189,11 +193,11 @@ macro_rules! draft {
 macro_rules! batch_writes {
     ($wait:ident $(, $async:tt)?) => {
         $($async)? fn set_many(&mut self, bucket: Resource<Bucket>, entries: Vec<(String, Vec<u8>)>) -> Answer<()> {
-            answer($wait!(self.set_values(bucket, entries)))
+            answer($wait!(self.set_values(bucket, entries)), self)
         }
 
         $($async)? fn delete_many(&mut self, bucket: Resource<Bucket>, keys: Vec<String>) -> Answer<()> {
-            answer($wait!(self.delete_keys(bucket, &keys)))
+            answer($wait!(self.delete_keys(bucket, &keys)), self)
         }
     };
 }

@@ -17,13 +17,26 @@ pub struct WasiKeyValueCtx {
     /// Size of the keys and values in them, in bytes.
     pub(crate) handle_bytes: usize,
     pub(crate) pages: NumberedPages,
+    pub(crate) last_error: Option<String>,
 }
 
 impl WasiKeyValueCtx {
     /// Makes a context. That allocates nothing, so each request can have its own.
     #[must_use]
     pub fn new(backend: Arc<dyn Backend>, buckets: Buckets) -> Self {
-        Self { backend, buckets, handles: 0, handle_bytes: 0, pages: NumberedPages::default() }
+        Self { backend, buckets, handles: 0, handle_bytes: 0, pages: NumberedPages::default(), last_error: None }
+    }
+
+    /// The last error that the component has got. It may explain a trap.
+    #[must_use]
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
+    }
+
+    /// Size of the keys and values that the instance's `cas` handles keep in the host, in bytes.
+    #[must_use]
+    pub fn handle_bytes(&self) -> usize {
+        self.handle_bytes
     }
 }
 

@@ -42,7 +42,7 @@ mod backend;
 mod bindings;
 mod buckets;
 mod context;
-mod cursor;
+pub mod cursor;
 mod error;
 pub mod limits;
 mod node;
