@@ -6,20 +6,20 @@ use std::sync::atomic::AtomicBool;
 
 use amaters_cluster::node::Consistency;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout_at};
 use ukehi_keyvalue::Buckets;
 
+use crate::catalog::chunk_key;
 use crate::catalog::record::Version;
-use crate::catalog::{active_key, chunk_key};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PAUSE};
 use crate::logs::Output;
 use crate::metrics::{Monitor, Monitors};
 use crate::reads::Reads;
 use crate::sandbox::memory::MemoryBudget;
 use crate::sandbox::outgoing::Outgoing;
-use crate::sandbox::{Compiled, Instance, Sandbox};
-use crate::transaction::Transaction;
+use crate::sandbox::{Compiled, Instance, Sandbox, Share};
 use crate::transaction::turns::Turns;
+use crate::transaction::{Abort, ActiveMark, Transaction};
 use crate::{Settings, sha256};
 
 /// What all apps of a node share.
@@ -35,8 +35,7 @@ pub(crate) struct Services {
 pub(crate) struct App {
     pub(crate) version: Version,
     pub(crate) component: Compiled,
-    /// The key and the value that show that this version is the active one.
-    pub(crate) active_mark: Arc<(String, String)>,
+    pub(crate) active_mark: Arc<ActiveMark>,
     pub(crate) buckets: Buckets,
     pub(crate) reads: Arc<Reads>,
     /// Configuration and secrets.
@@ -44,6 +43,9 @@ pub(crate) struct App {
     pub(crate) outgoing: Option<Arc<Outgoing>>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) memory: Arc<MemoryBudget>,
+    /// Large bodies also count towards this half of the memory, so slow clients leave room for others.
+    pub(crate) large_bodies: Arc<MemoryBudget>,
+    pub(crate) share: Share,
     /// Permits for requests.
     pub(crate) requests: Arc<Semaphore>,
     /// Permits for instances, whose initial memories may take half of the budget.
@@ -62,18 +64,20 @@ impl App {
     ) -> Result<Self, String> {
         let component = match compiled {
             Some(compiled) => compiled,
-            None => services.sandbox.compile(read_component(&services.cluster, &version).await?).await?,
+            None => services.sandbox.compile(read_component(&services.cluster, &version)).await?,
         };
         let settings = &version.settings;
         let app = Self {
             component,
-            active_mark: Arc::new((active_key(name), version.id.to_string())),
+            active_mark: Arc::new(ActiveMark::of(name, version.id)),
             buckets: settings.allowed_buckets(name),
             reads: Arc::new(Reads::new(services.cluster.clone())),
             config: Arc::new(settings.config.clone().into_iter().chain(settings.secrets.clone()).collect()),
             outgoing: Outgoing::new(settings.allowed_hosts()?)?.map(Arc::new),
             monitor: services.monitors.of(name),
-            memory: MemoryBudget::new(settings.total_memory),
+            memory: MemoryBudget::total(settings.total_memory),
+            large_bodies: MemoryBudget::for_bodies(settings.total_memory),
+            share: Share::new(),
             requests: Arc::new(Semaphore::new(settings.concurrency as usize)),
             instances: Semaphore::new(1),
             has_written: AtomicBool::new(true),
@@ -92,12 +96,24 @@ impl App {
 
     /// Creates an instance, whose writes are discarded. Returns the size of its memory.
     async fn start_once(&self, services: &Services) -> Result<u64, String> {
-        let transaction = Arc::new(Transaction::new(services, self, Consistency::Local, None));
-        let mut instance =
-            Instance::new(&services.sandbox, self, transaction, Output::live(self.monitor.clone())).await;
-        match timeout(self.settings().timeout, instance.start()).await {
-            Ok(started) => started.map_err(|failure| failure.to_string()),
-            Err(_) => Err(format!("it takes longer than its timeout of {:?}", self.settings().timeout)),
+        let deadline = Instant::now() + self.settings().timeout;
+        let late = |_| format!("it takes longer than its timeout of {:?}", self.settings().timeout);
+        loop {
+            let room = services.sandbox.room(self, deadline).await.map_err(|failure| failure.to_string())?;
+            let transaction = Arc::new(Transaction::trial(services, self));
+            let output = Output::live(self.monitor.clone());
+            let mut instance = Instance::new(room, transaction.clone(), &output);
+            let started = timeout_at(deadline, async {
+                tokio::select! {
+                    started = instance.start() => started.map_err(Abort::Failed),
+                    abort = transaction.aborted() => Err(abort),
+                }
+            });
+            match started.await.map_err(late)? {
+                Ok(bytes) => return Ok(bytes),
+                Err(Abort::Failed(failure)) => return Err(failure.to_string()),
+                Err(_) => timeout_at(deadline, sleep(PAUSE)).await.map_err(late)?,
+            }
         }
     }
 }

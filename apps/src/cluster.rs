@@ -11,9 +11,10 @@ use amaters_cluster::kv::{Database, Outcome, Query, Reply, Slice};
 use amaters_cluster::node::Consistency;
 use amaters_cluster::{Handle, RaftError};
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use batches::Batches;
-use sessions::{BATCH_COMMANDS, Sessions};
+use sessions::{BATCH_COMMANDS, PATIENCE, Sessions};
 
 /// Pause before a request to the node is repeated.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
@@ -81,15 +82,17 @@ impl Cluster {
         Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
     }
 
-    /// Proposes a command, repeats it until its outcome is known, and returns its result.
+    /// Proposes a command, repeats it until its outcome is known, and returns its result. If the
+    /// caller gives up before the cluster has accepted the command, it is not proposed again.
     pub(crate) async fn commit(&self, command: Bytes) -> Result<Bytes, ClusterError> {
         let (sessions, alone) = (self.sessions.clone(), (command.len() > SHORT_COMMAND_BYTES).then(Batches::default));
-        let send = |mut batch: Vec<_>| async move {
+        let deadline = Instant::now() + PATIENCE;
+        let send = move |mut batch: Vec<_>| async move {
             while batch.len() > BATCH_COMMANDS {
                 let (sessions, part) = (sessions.clone(), batch.split_off(batch.len() - BATCH_COMMANDS));
-                tokio::spawn(async move { sessions.commit(part).await });
+                tokio::spawn(async move { sessions.commit(part, deadline).await });
             }
-            sessions.commit(batch).await;
+            sessions.commit(batch, deadline).await;
         };
         alone.as_ref().unwrap_or(&self.short_commands).submit(command, send).await
     }

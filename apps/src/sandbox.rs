@@ -1,9 +1,11 @@
 //! The engine of apps, and what their components may import.
 
 mod config;
+mod handles;
 mod instance;
 pub(crate) mod memory;
 pub(crate) mod outgoing;
+mod room;
 pub(crate) mod scheduler;
 
 use std::sync::Arc;
@@ -16,6 +18,8 @@ use wasmtime_wasi_http::p2::bindings::ProxyPre;
 use crate::logs::printable;
 use instance::Guest;
 pub(crate) use instance::{Instance, ResponseSender};
+use room::Slots;
+pub(crate) use room::{Room, Share};
 use scheduler::Scheduler;
 
 /// Maximum number of instances of all apps.
@@ -44,7 +48,9 @@ pub(crate) type Compiled = ProxyPre<Guest>;
 pub(crate) struct Sandbox {
     linker: Arc<Linker<Guest>>,
     scheduler: Scheduler,
-    instances: Semaphore,
+    slots: Slots,
+    /// One permit: a compilation uses all processors, and much memory.
+    compiler: Arc<Semaphore>,
 }
 
 impl Sandbox {
@@ -63,14 +69,19 @@ impl Sandbox {
         wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
         ukehi_keyvalue::add_to_linker_async(&mut linker)?;
         config::add_to_linker(&mut linker)?;
-        let (scheduler, instances) = (Scheduler::start(&engine)?, Semaphore::new(INSTANCES as usize));
-        Ok(Self { linker: Arc::new(linker), scheduler, instances })
+        let (scheduler, compiler) = (Scheduler::start(&engine)?, Arc::new(Semaphore::new(1)));
+        Ok(Self { linker: Arc::new(linker), scheduler, slots: Slots::new(), compiler })
     }
 
     /// Compiles and links a component, on threads that inherit the low priority of the caller's.
-    pub(crate) async fn compile(&self, bytes: Vec<u8>) -> Result<Compiled, String> {
-        let linker = self.linker.clone();
+    pub(crate) async fn compile(
+        &self,
+        read: impl Future<Output = Result<Vec<u8>, String>>,
+    ) -> Result<Compiled, String> {
+        let permit = self.compiler.clone().acquire_owned().await;
+        let (linker, bytes) = (self.linker.clone(), read.await?);
         let compile = move || {
+            let _permit = permit; // the compiler goes on if the caller gives up
             let threads = rayon::ThreadPoolBuilder::new().thread_name(|_| "apps-compiler".to_owned()).build();
             let threads = threads.map_err(|error| format!("no threads for the compiler: {error}"))?;
             let component = threads.install(|| Component::new(linker.engine(), &bytes));

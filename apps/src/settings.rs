@@ -89,7 +89,8 @@ impl Settings {
         check_name(name)?;
         self.route = usual_route(if self.route.is_empty() { name } else { &self.route })?;
         check_range("memory", ByteSize(self.memory), ByteSize::mib(1), ByteSize::gib(4))?;
-        check_range("total-memory", ByteSize(self.total_memory), ByteSize(self.memory), ByteSize::tib(1))?;
+        check_range("total-memory", ByteSize(self.total_memory), ByteSize(self.memory), ByteSize::tib(1))
+            .map_err(|error| format!("{error}, so that it has room for the memory of one instance"))?;
         check_range("max-request-body", ByteSize(self.max_request_body), ByteSize(0), ByteSize::tib(1))?;
         check_range("max-response-body", ByteSize(self.max_response_body), ByteSize(0), ByteSize::tib(1))?;
         check_range("concurrency", self.concurrency, 1, 512)?;

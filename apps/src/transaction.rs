@@ -14,12 +14,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use amaters_cluster::LogIndex;
-use amaters_cluster::kv::{CheckedTransaction, Conflict, Database, Query, Reply, Step, Write};
+use amaters_cluster::kv::{self, CheckedTransaction, Conflict, Database, Expected, Query, Reply, Step, Write};
 use amaters_cluster::node::Consistency;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
 use crate::app::{App, Services};
+use crate::catalog::active_key;
 use crate::cluster::{Cluster, ClusterError, replies, slice};
 use crate::lock;
 use crate::reads::Reads;
@@ -53,12 +54,33 @@ impl From<ClusterError> for Abort {
     }
 }
 
+/// A key of the reserved database, and the value that it has while a version may run.
+pub(crate) struct ActiveMark {
+    key: String,
+    value: Option<String>,
+}
+
+impl ActiveMark {
+    /// Holds while this version is the active one.
+    pub(crate) fn of(name: &str, version: u64) -> Self {
+        Self { key: active_key(name), value: Some(version.to_string()) }
+    }
+
+    /// Always holds, since no app has the empty name.
+    fn any_version() -> Self {
+        Self { key: active_key(""), value: None }
+    }
+
+    fn expected(&self) -> Expected<'_> {
+        Expected::Value { key: slice(&self.key), value: self.value.as_deref().map(slice) }
+    }
+}
+
 /// A transaction, as the backend of one instance.
 pub(crate) struct Transaction {
     cluster: Arc<Cluster>,
     reads: Arc<Reads>,
-    /// The key and value that show that the app's version is the active one.
-    active_mark: Arc<(String, String)>,
+    active_mark: Arc<ActiveMark>,
     /// A linearizable first read saves a query at the end, if the run writes nothing.
     first_read: Consistency,
     /// The ticket of the request's turn.
@@ -83,6 +105,11 @@ impl Transaction {
         let (cluster, active_mark) = (services.cluster.clone(), app.active_mark.clone());
         let ticket = turn.and_then(Turn::ticket).map(str::to_owned);
         Self { cluster, reads: app.reads.clone(), active_mark, first_read, ticket, state, aborted: Notify::new() }
+    }
+
+    /// A transaction of a version that need not be the active one. It must not be committed.
+    pub(crate) fn trial(services: &Services, app: &App) -> Self {
+        Self { active_mark: Arc::new(ActiveMark::any_version()), ..Self::new(services, app, Consistency::Local, None) }
     }
 
     /// Waits until an operation has found that the run can't succeed.
@@ -148,6 +175,9 @@ impl Transaction {
     }
 
     fn expect_no_conflict(&self, result: &[u8]) -> Result<(), Abort> {
+        if Reply::decode(result) == Some(Reply::Failed(kv::Failure::TooManyKeys)) {
+            return Err(footprint::too_much_listed());
+        }
         let Some(conflict) = Conflict::decode(result) else { return Ok(()) };
         Err(lock(&self.state).footprint.key_of(conflict).map_or(Abort::Outdated, Abort::Conflict))
     }

@@ -146,7 +146,8 @@ impl Deployments {
             let consistency = if index == 0 { Consistency::Linearizable } else { Consistency::Local };
             bytes += self.chunk_bytes(chunk, consistency).await?;
         }
-        let new = Version { id: 0, number: 0, sha256, bytes, chunks, deployed_at: unix_time_ms(), settings };
+        let new =
+            Version { id: 0, number: 0, replaced: None, sha256, bytes, chunks, deployed_at: unix_time_ms(), settings };
         Catalog::change(&self.0, name, |catalog, record| {
             check_route(catalog, name, &new.settings.route)?;
             if catalog.apps.len() >= MAX_APPS && !catalog.apps.contains_key(name) {
@@ -155,27 +156,29 @@ impl Deployments {
             let id = catalog.generation + 1;
             record.begin(id, id);
             let number = record.versions.last().map_or(1, |last| last.number + 1);
-            record.versions.push(Version { id, number, ..new.clone() });
+            let replaced = record.active().map(|active| active.id);
+            record.versions.push(Version { id, number, replaced, ..new.clone() });
             Ok(Accepted { change: id, version: number })
         })
         .await
     }
 
-    /// Begins a change to a version that is kept, with its settings: by default the one before the
-    /// active one.
+    /// Begins a change to a version that is kept, with its settings: by default the one that served
+    /// when the active one was deployed.
     ///
     /// # Errors
     /// There is no such version, another app has its route, or no node serves apps.
     pub async fn roll_back(&self, name: &str, to: Option<u64>) -> Result<Accepted, Error> {
         self.check_cluster().await?;
         Catalog::change(&self.0, name, |catalog, record| {
-            let active = record.active().ok_or_else(|| Error::NoSuchApp(name.to_owned()))?.number;
+            let Version { number: active, replaced, .. } =
+                *record.active().ok_or_else(|| Error::NoSuchApp(name.to_owned()))?;
             let id = catalog.generation + 1;
             record.begin(id, 0); // discards a version that has never served
-            let is_wanted = |version: &&Version| to.map_or(version.number < active, |to| version.number == to);
+            let is_wanted = |version: &&Version| to.map_or(Some(version.id) == replaced, |to| version.number == to);
             let Some(version) = record.versions.iter().rfind(is_wanted).cloned() else {
                 let kept: Vec<_> = record.versions.iter().map(|version| version.number.to_string()).collect();
-                let wanted = to.map_or_else(|| format!("before {active}"), |to| to.to_string());
+                let wanted = to.map_or_else(|| format!("that served before {active}"), |to| to.to_string());
                 return Err(Error::Refused(format!("{name} has no version {wanted}: it has {}", kept.join(", "))));
             };
             check_route(catalog, name, &version.settings.route)?;

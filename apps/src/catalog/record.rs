@@ -27,6 +27,8 @@ pub(crate) struct Version {
     pub(crate) id: u64,
     /// Counts the versions of the app from 1.
     pub(crate) number: u64,
+    /// The id of the version that served when this one was deployed. A rollback returns to it.
+    pub(crate) replaced: Option<u64>,
     pub(crate) sha256: String,
     pub(crate) bytes: u64,
     /// SHA-256 of each chunk.
@@ -44,6 +46,9 @@ pub(crate) struct Change {
     /// The id of the version to switch to.
     pub(crate) version: u64,
     pub(crate) phase: Phase,
+    /// The nodes that have begun to compile the version.
+    #[serde(default)]
+    pub(crate) begun: BTreeSet<u64>,
     /// The nodes that have completed the phase.
     pub(crate) done: BTreeSet<u64>,
 }
@@ -73,7 +78,8 @@ impl Record {
     /// Begins the change `id` to a version. It replaces a change that is in progress.
     pub(crate) fn begin(&mut self, id: u64, version: u64) {
         self.discard_new_version();
-        self.change = Some(Change { id, version, phase: Phase::Compiling, done: BTreeSet::new() });
+        self.change =
+            Some(Change { id, version, phase: Phase::Compiling, begun: BTreeSet::new(), done: BTreeSet::new() });
     }
 
     /// Removes the version of a deployment that has not switched.
@@ -89,8 +95,16 @@ impl Record {
         change.done.insert(node);
         if change.phase == Phase::Compiling && change.done.is_superset(voters) {
             (change.phase, change.done, self.active) = (Phase::Switched, BTreeSet::new(), Some(change.version));
-            // Only a deployment adds a version, and that one is the last.
-            self.versions.drain(..self.versions.len().saturating_sub(VERSIONS_KEPT));
+            self.discard_oldest_version();
+        }
+    }
+
+    /// Keeps the version that a rollback would return to. Only a deployment adds a version, and that
+    /// one is the last.
+    fn discard_oldest_version(&mut self) {
+        if self.versions.len() > VERSIONS_KEPT {
+            let is_needed = self.active().is_some_and(|active| active.replaced == Some(self.versions[0].id));
+            self.versions.remove(usize::from(is_needed));
         }
     }
 
@@ -109,7 +123,16 @@ mod tests {
     fn deploy(record: &mut Record, id: u64) {
         record.begin(id, id);
         let (sha256, chunks, settings) = (String::new(), Vec::new(), Settings::default());
-        record.versions.push(Version { id, number: id, sha256, bytes: 0, chunks, deployed_at: 0, settings });
+        record.versions.push(Version {
+            id,
+            number: id,
+            replaced: record.active,
+            sha256,
+            bytes: 0,
+            chunks,
+            deployed_at: 0,
+            settings,
+        });
     }
 
     fn ids(record: &Record) -> (Option<u64>, Vec<u64>) {
@@ -125,6 +148,20 @@ mod tests {
         assert_eq!(ids(&record), (None, vec![1]));
         record.complete(2, &voters);
         assert_eq!(ids(&record), (Some(1), vec![1]));
+    }
+
+    #[test]
+    fn the_version_that_served_last_is_kept() {
+        let mut record = Record::default();
+        for id in 1..=5 {
+            deploy(&mut record, id);
+            record.complete(1, &BTreeSet::new());
+        }
+        record.begin(6, 1);
+        record.complete(1, &BTreeSet::new());
+        deploy(&mut record, 7);
+        record.complete(1, &BTreeSet::new());
+        assert_eq!(ids(&record), (Some(7), vec![1, 3, 4, 5, 7]));
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::time::Duration;
 use amaters_cluster::error::with_causes;
 use amaters_cluster::{Handle, RaftError, SessionChange, SessionId, SessionStamp};
 use bytes::Bytes;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::batches::Item;
 use super::{ClusterError, PAUSE};
@@ -16,8 +16,9 @@ use crate::lock;
 /// Maximum number of commands in a batch: a session has at most so many without an answer.
 pub(super) const BATCH_COMMANDS: usize = 64;
 
-/// Time for which a command is repeated while its outcome is unknown, or no leader accepts it.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time for which a command waits for a session, and is repeated while its outcome is unknown or no
+/// leader accepts it.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Time without a command after which the cluster ends a session, in milliseconds.
 const SESSION_TIMEOUT_MS: u64 = 60_000;
@@ -46,10 +47,28 @@ struct Session {
 
 /// The progress of a command.
 struct Progress {
+    command: Bytes,
     /// `None` once its result is known.
-    item: Option<Item>,
+    result: Option<oneshot::Sender<Result<Bytes, ClusterError>>>,
     /// Whether any attempt may have applied it.
     may_be_applied: bool,
+}
+
+impl Progress {
+    fn new((command, result): Item) -> Self {
+        Self { command, result: Some(result), may_be_applied: false }
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.result.as_ref().is_some_and(|result| !result.is_closed())
+    }
+}
+
+/// Waits until all callers have given up.
+async fn abandoned(batch: &mut [Progress]) {
+    for result in batch.iter_mut().filter_map(|progress| progress.result.as_mut()) {
+        result.closed().await;
+    }
 }
 
 impl Sessions {
@@ -58,33 +77,51 @@ impl Sessions {
     }
 
     /// Proposes up to [`BATCH_COMMANDS`] commands, and sends each its result.
-    pub(super) async fn commit(&self, batch: Vec<Item>) {
-        let _permit = self.permits.acquire().await;
-        let commands: Vec<_> = batch.iter().map(|(command, _)| command.clone()).collect();
-        let mut batch: Vec<_> =
-            batch.into_iter().map(|it| Progress { item: Some(it), may_be_applied: false }).collect();
-        let Err(error) = self.propose(&commands, &mut batch).await else { return };
-        for Progress { item, may_be_applied } in batch {
+    pub(super) async fn commit(&self, batch: Vec<Item>, deadline: Instant) {
+        let mut batch: Vec<_> = batch.into_iter().map(Progress::new).collect();
+        let ready = async { (self.permits.acquire().await, self.session(deadline).await) };
+        let ready = tokio::select! {
+            biased;
+            ready = timeout_at(deadline, ready) => ready,
+            () = abandoned(&mut batch) => return,
+        };
+        let reason = match ready {
+            Ok((_permit, Ok(session))) => match self.propose(session, &mut batch, deadline).await {
+                Ok(()) => return,
+                Err(error) => with_causes(&error),
+            },
+            Ok((_, Err(error))) => with_causes(&error),
+            Err(_) => format!("the cluster has not accepted the command within {PATIENCE:?}"),
+        };
+        for Progress { result, may_be_applied, .. } in batch {
             let failure = if may_be_applied { ClusterError::Uncertain } else { ClusterError::Unavailable };
-            let _ = item.map(|(_, result)| result.send(Err(failure(with_causes(&error))))); // it may have given up
+            let _ = result.map(|result| result.send(Err(failure(reason.clone())))); // it may have given up
         }
     }
 
     /// Repeats the whole batch until each command has its result. The session answers those that
     /// were applied before.
-    async fn propose(&self, commands: &[Bytes], batch: &mut [Progress]) -> Result<(), RaftError> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut session = self.session(deadline).await?;
+    async fn propose(
+        &self,
+        mut session: Session,
+        batch: &mut Vec<Progress>,
+        deadline: Instant,
+    ) -> Result<(), RaftError> {
         loop {
+            // A command that may be applied fixes the positions of the others.
+            if batch.iter().all(|it| !it.may_be_applied) {
+                batch.retain(Progress::is_awaited);
+            }
+            let commands = batch.iter().map(|it| it.command.clone()).collect();
             let Session { id, sequence, .. } = session;
             let first = SessionStamp { session: id, sequence, acknowledged: sequence };
-            let outcomes = self.node.propose_in_session(first, commands.to_vec()).await;
+            let outcomes = self.node.propose_in_session(first, commands).await;
             let mut failure = None;
             for (progress, outcome) in batch.iter_mut().zip(outcomes) {
                 progress.may_be_applied |= !outcome.as_ref().is_err_and(is_refusal);
                 match outcome {
-                    Ok(outcome) => drop(progress.item.take().map(|(_, result)| result.send(Ok(outcome.result)))),
-                    Err(error) if progress.item.is_some() => failure = failure.filter(may_pass).or(Some(error)),
+                    Ok(outcome) => drop(progress.result.take().map(|result| result.send(Ok(outcome.result)))),
+                    Err(error) if progress.result.is_some() => failure = failure.filter(may_pass).or(Some(error)),
                     Err(_) => {}
                 }
             }
@@ -95,7 +132,7 @@ impl Sessions {
                 Some(error) if has_time && may_pass(&error) => sleep(PAUSE).await,
                 _ => {
                     // The next batch acknowledges this one, of which nothing can be applied after that.
-                    let sequence = sequence + commands.len() as u64;
+                    let sequence = sequence + batch.len() as u64;
                     lock(&self.idle).push(Session { id, sequence, used: Instant::now() });
                     return failure.map_or(Ok(()), Err);
                 }
@@ -132,4 +169,34 @@ fn is_refusal(error: &RaftError) -> bool {
 fn may_pass(error: &RaftError) -> bool {
     use RaftError::{NoLeader, NotLeader, NotReady, Overloaded, StateReplaced, UnknownOutcome};
     matches!(error, NoLeader { .. } | NotLeader { .. } | NotReady | Overloaded | StateReplaced | UnknownOutcome { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use amaters_cluster::RaftNode;
+    use amaters_cluster::kv::{Reply, Write};
+
+    use super::*;
+    use crate::cluster::slice;
+
+    #[test]
+    fn late_and_abandoned_commands_are_not_applied() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = RaftNode::open(folder.path()).unwrap();
+        let sessions = Sessions::new(node.handle());
+        let add = |by| {
+            let (sender, result) = oneshot::channel();
+            ((Write::IncrBy { key: slice("n"), by }.encode(), sender), result)
+        };
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let (busy, (late, result)) = (sessions.permits.acquire_many(SESSIONS.try_into().unwrap()).await, add(100));
+            sessions.commit(vec![late], Instant::now() + PAUSE).await;
+            assert!(matches!(result.await, Ok(Err(ClusterError::Unavailable(_)))));
+            drop(busy);
+
+            let (abandoned, (awaited, result)) = (add(10).0, add(1));
+            sessions.commit(vec![abandoned, awaited], Instant::now() + 6 * PATIENCE).await;
+            assert_eq!(Reply::decode(&result.await.unwrap().unwrap()), Some(Reply::Integer(1)));
+        });
+    }
 }

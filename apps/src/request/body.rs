@@ -13,6 +13,9 @@ use super::failure::{Failure, Reason};
 use crate::app::App;
 use crate::sandbox::memory::Reservation;
 
+/// A longer body also counts towards the app's limit on large bodies.
+const SMALL_BODY_BYTES: u64 = 16 << 10;
+
 /// The body of a request.
 pub(super) enum RequestBody {
     Unread(Incoming),
@@ -29,6 +32,23 @@ pub(super) struct Buffered {
 struct ReservedBytes {
     bytes: Vec<u8>,
     reservation: Reservation,
+    large: Reservation,
+}
+
+impl ReservedBytes {
+    fn new(app: &App) -> Self {
+        Self { bytes: Vec::new(), reservation: app.memory.reserve(), large: app.large_bodies.reserve() }
+    }
+
+    fn extend(&mut self, part: &[u8]) -> Result<(), Failure> {
+        let length = (self.bytes.len() + part.len()) as u64;
+        if length > SMALL_BODY_BYTES {
+            self.large.grow(length - self.large.bytes())?;
+        }
+        self.reservation.grow(part.len() as u64)?;
+        self.bytes.extend_from_slice(part);
+        Ok(())
+    }
 }
 
 impl AsRef<[u8]> for ReservedBytes {
@@ -77,18 +97,19 @@ impl Buffered {
         limit: u64,
         too_large: fn(u64) -> Failure,
     ) -> Result<Self, Failure> {
-        let (mut data, mut trailers) = (ReservedBytes { bytes: Vec::new(), reservation: app.memory.reserve() }, None);
+        let (mut data, mut trailers) = (ReservedBytes::new(app), None);
         while let Some(frame) = body.frame().await {
             match frame?.into_data() {
                 Ok(part) if data.reservation.bytes() + part.len() as u64 > limit => return Err(too_large(limit)),
-                Ok(part) => {
-                    data.reservation.grow(part.len() as u64)?;
-                    data.bytes.extend_from_slice(&part);
-                }
+                Ok(part) => data.extend(&part)?,
                 Err(frame) => trailers = frame.into_trailers().ok(),
             }
         }
         Ok(Self { data: if data.bytes.is_empty() { Bytes::new() } else { Bytes::from_owner(data) }, trailers })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.data.len()
     }
 
     pub(super) fn to_body(&self) -> WasiBody {

@@ -95,6 +95,11 @@ impl Failure {
         Self::new(Reason::Timeout, format!("the app has exceeded its timeout of {:?}", app.settings().timeout))
     }
 
+    /// The same failure for a request that may have had effects. It does not invite a repetition.
+    pub(super) fn after_effects(self) -> Self {
+        if self.reason == Reason::Overloaded { Self { reason: Reason::Memory, ..self } } else { self }
+    }
+
     pub(super) fn response(&self) -> Response<WasiBody> {
         let (name, status) = self.reason.row();
         let body = Full::new(Bytes::from(format!("{}\n", self.message)));

@@ -64,14 +64,19 @@ async fn call(
     deadline: Instant,
     ending: &Ending,
 ) {
-    let (output, mut instance) = (Output::live(app.monitor.clone()), None);
+    let room = match services.sandbox.room(app, deadline).await {
+        Ok(room) => room,
+        Err(failure) => {
+            ending.get_or_init(|| failure);
+            return;
+        }
+    };
+    let output = Output::live(app.monitor.clone());
     let backend = SingleOperations { node: NodeBackend::new(services.cluster.node.clone()), reads: app.reads.clone() };
-    let called = timeout_at(deadline, async {
-        let new = Instance::new(&services.sandbox, app, Arc::new(backend), output.clone()).await;
-        instance.insert(new).handle(request, sender).await
-    });
+    let mut instance = Instance::new(room, Arc::new(backend), &output);
+    let called = timeout_at(deadline, instance.handle(request, sender));
     if let Err(failure) = called.await.unwrap_or_else(|_| Err(Failure::timeout(app))) {
-        ending.get_or_init(|| failure);
+        ending.get_or_init(|| failure.after_effects());
     }
     drop(instance);
     output.flush();

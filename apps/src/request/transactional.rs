@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use amaters_cluster::node::Consistency;
 use http_body_util::BodyExt as _;
 use hyper::header::CONTENT_LENGTH;
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 use wasmtime_wasi_http::WasiBody;
@@ -17,7 +17,7 @@ use super::failure::{Failure, Reason};
 use crate::app::{App, Services};
 use crate::cluster::PAUSE;
 use crate::logs::Output;
-use crate::sandbox::Instance;
+use crate::sandbox::{Instance, Room};
 use crate::transaction::turns::Turn;
 use crate::transaction::{Abort, Transaction};
 
@@ -33,10 +33,11 @@ pub(super) async fn run(
     // The failure to report if the time is over during the next run.
     let mut late = None;
     loop {
+        let room = services.sandbox.room(app, deadline).await.map_err(|full| late.take().unwrap_or(full))?;
         let first_read = if writes { Consistency::Local } else { Consistency::Linearizable };
         let transaction = Arc::new(Transaction::new(services, app, first_read, turn.as_ref()));
         let (began, output) = (Instant::now(), Output::held(app.monitor.clone()));
-        let ran = timeout_at(deadline, run_once(services, app, request(), &transaction, &output)).await;
+        let ran = timeout_at(deadline, run_once(room, app, request(), &transaction, &output)).await;
         let run_time = began.elapsed();
         if let Some(turn) = &mut turn {
             turn.pass_on(transaction.saw_queue(turn.key()));
@@ -83,7 +84,7 @@ pub(super) async fn run(
 
 /// Runs the request in a new instance, and buffers its response.
 async fn run_once(
-    services: &Services,
+    room: Room<'_>,
     app: &App,
     request: Request<WasiBody>,
     transaction: &Arc<Transaction>,
@@ -92,15 +93,19 @@ async fn run_once(
     let (is_head, (sender, head)) = (request.method() == Method::HEAD, oneshot::channel());
     // The instance is dropped when its call ends, and with it all that could keep the body open.
     let call = async {
-        let mut instance = Instance::new(&services.sandbox, app, transaction.clone(), output.clone()).await;
+        let mut instance = Instance::new(room, transaction.clone(), output);
         instance.handle(request, sender).await
     };
     let response = async {
         let (mut head, body) = response_head(head).await?.into_parts();
         let (body, limit) = (body.map_err(|_| response_unfinished()), app.settings().max_response_body);
         let body = Buffered::read(body, app, limit, response_too_large).await?;
-        if !is_head {
-            head.headers.remove(CONTENT_LENGTH); // the server sends the true length
+        // The server sends the true length. A body that the app has left open ends without an error.
+        let announced = if is_head { None } else { head.headers.remove(CONTENT_LENGTH) };
+        let announced = announced.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+        let has_body = !matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+        if has_body && announced.is_some_and(|length| length != body.len()) {
+            return Err(response_unfinished());
         }
         Ok(Response::from_parts(head, body.to_body()))
     };

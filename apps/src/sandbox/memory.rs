@@ -14,6 +14,8 @@ use crate::request::failure::{Failure, Reason};
 pub(crate) struct MemoryBudget {
     limit: u64,
     used: AtomicU64,
+    /// The message of a request that does not fit.
+    refusal: String,
 }
 
 /// A part of a budget, until it is dropped.
@@ -24,8 +26,14 @@ pub(crate) struct Reservation {
 }
 
 impl MemoryBudget {
-    pub(crate) fn new(limit: u64) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicU64::new(0) })
+    pub(crate) fn total(limit: u64) -> Arc<Self> {
+        let refusal = format!("the app's requests need more than its total-memory of {}", ByteSize(limit));
+        Arc::new(Self { limit, used: AtomicU64::new(0), refusal })
+    }
+
+    pub(crate) fn for_bodies(total: u64) -> Arc<Self> {
+        let refusal = format!("the app's bodies need more than half of its total-memory of {}", ByteSize(total));
+        Arc::new(Self { limit: total / 2, used: AtomicU64::new(0), refusal })
     }
 
     /// An empty reservation.
@@ -40,11 +48,13 @@ impl Reservation {
     }
 
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), Failure> {
-        let MemoryBudget { limit, used } = &*self.budget;
+        if bytes == 0 {
+            return Ok(());
+        }
+        let MemoryBudget { limit, used, refusal } = &*self.budget;
         let add = |used: u64| used.checked_add(bytes).filter(|sum| sum <= limit);
         if used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
-            let message = format!("the app's requests need more than its total-memory of {}", ByteSize(*limit));
-            return Err(Failure::new(Reason::Overloaded, message));
+            return Err(Failure::new(Reason::Overloaded, refusal));
         }
         self.bytes += bytes;
         Ok(())
@@ -57,16 +67,15 @@ impl Drop for Reservation {
     }
 }
 
-/// Ends an instance whose memories exceed a limit. Most languages would trap anyway if an
+/// Ends an instance whose memories and tables exceed a limit. Most languages would trap anyway if an
 /// allocation failed, but without the reason.
 pub(super) struct Limiter {
     pub(super) limit: u64,
     pub(super) reservation: Reservation,
 }
 
-impl ResourceLimiter for Limiter {
-    fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        let more = desired.saturating_sub(current) as u64;
+impl Limiter {
+    fn grow(&mut self, more: u64) -> wasmtime::Result<bool> {
         if self.reservation.bytes().saturating_add(more) > self.limit {
             let message = format!("the app needs more than its memory of {}", ByteSize(self.limit));
             return Err(Failure::new(Reason::Memory, message).into());
@@ -74,8 +83,14 @@ impl ResourceLimiter for Limiter {
         self.reservation.grow(more)?;
         Ok(true)
     }
+}
 
-    fn table_growing(&mut self, _: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        Ok(desired <= TABLE_ELEMENTS)
+impl ResourceLimiter for Limiter {
+    fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
+        self.grow(desired.saturating_sub(current) as u64)
+    }
+
+    fn table_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
+        Ok(desired <= TABLE_ELEMENTS && self.grow((desired.saturating_sub(current) * size_of::<usize>()) as u64)?)
     }
 }

@@ -19,7 +19,7 @@ use crate::settings::hosts::AllowedHost;
 const REQUESTS: usize = 128;
 
 /// Maximum size of one write to a body, in bytes. The host buffers two for each body.
-const WRITE_BYTES: usize = 64 << 10;
+pub(super) const WRITE_BYTES: usize = 64 << 10;
 
 type Completion = Box<dyn Future<Output = Result<(), Error>> + Send>;
 

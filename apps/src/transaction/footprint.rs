@@ -7,7 +7,7 @@ use amaters_cluster::LogIndex;
 use amaters_cluster::kv::{Conflict, Database, Expected, Slice, Write};
 
 use super::turns::KeyId;
-use super::{Abort, MAX_COMMAND_BYTES};
+use super::{Abort, ActiveMark, MAX_COMMAND_BYTES};
 use crate::cluster::slice;
 use crate::request::failure::{Failure, Reason};
 use crate::sandbox::memory::Reservation;
@@ -18,6 +18,9 @@ const SHORT_VALUE_BYTES: usize = 64;
 /// This many listed keys count as one key that is read, since checking them takes about as long.
 const LISTED_PER_KEY: usize = 16;
 
+/// So do this many bytes of listed keys.
+const LISTED_BYTES_PER_KEY: usize = 2 << 10;
+
 pub(super) struct Footprint {
     keys: BTreeMap<String, Entry>,
     ranges: Vec<Range>,
@@ -26,8 +29,12 @@ pub(super) struct Footprint {
     /// The keys that count towards `max_keys`.
     counted: usize,
     max_keys: usize,
+    /// Size of the keys and of the ends of the ranges. Each check has to carry them.
+    key_bytes: usize,
     /// Size of the written keys and values.
     written_bytes: usize,
+    /// The largest `written_bytes` so far, for which memory is reserved.
+    reserved_for_writes: usize,
     memory: Reservation,
 }
 
@@ -47,6 +54,7 @@ pub(super) struct Written {
 }
 
 /// A range of keys that was listed.
+#[derive(PartialEq)]
 pub(super) struct Range {
     pub(super) from: Vec<u8>,
     pub(super) before: Option<Vec<u8>>,
@@ -55,7 +63,17 @@ pub(super) struct Range {
 
 impl Footprint {
     pub(super) fn new(max_keys: usize, memory: Reservation) -> Self {
-        Self { keys: BTreeMap::new(), ranges: Vec::new(), reads: 0, counted: 0, max_keys, written_bytes: 0, memory }
+        Self {
+            keys: BTreeMap::new(),
+            ranges: Vec::new(),
+            reads: 0,
+            counted: 0,
+            max_keys,
+            key_bytes: 0,
+            written_bytes: 0,
+            reserved_for_writes: 0,
+            memory,
+        }
     }
 
     pub(super) fn reads(&self) -> usize {
@@ -86,8 +104,13 @@ impl Footprint {
         Ok(())
     }
 
-    pub(super) fn add_range(&mut self, range: Range, keys: usize) -> Result<(), Abort> {
-        self.count(1 + keys / LISTED_PER_KEY, range.from.len() + range.before.as_ref().map_or(0, Vec::len))?;
+    pub(super) fn add_range(&mut self, range: Range, keys: &[&[u8]]) -> Result<(), Abort> {
+        if self.ranges.contains(&range) {
+            return Ok(());
+        }
+        let bytes: usize = keys.iter().map(|key| key.len()).sum();
+        let listed = (keys.len() / LISTED_PER_KEY).max(bytes / LISTED_BYTES_PER_KEY);
+        self.count(1 + listed, range.from.len() + range.before.as_ref().map_or(0, Vec::len))?;
         self.ranges.push(range);
         self.reads += 1;
         Ok(())
@@ -98,7 +121,12 @@ impl Footprint {
         self.written_bytes += bytes(&written);
         let replaced = self.entry(key)?.written.replace(written);
         self.written_bytes -= replaced.as_ref().map_or(0, bytes);
-        if self.written_bytes > MAX_COMMAND_BYTES { Err(too_much_written()) } else { Ok(()) }
+        if self.written_bytes > MAX_COMMAND_BYTES {
+            return Err(too_much_written());
+        }
+        let more = self.written_bytes.saturating_sub(self.reserved_for_writes);
+        self.reserved_for_writes += more;
+        self.memory.grow(more as u64).map_err(Abort::Failed)
     }
 
     fn entry(&mut self, key: &str) -> Result<&mut Entry, Abort> {
@@ -113,6 +141,10 @@ impl Footprint {
         if self.counted > self.max_keys {
             let message = format!("the request uses more keys than the app's max-keys of {}", self.max_keys);
             return Err(Abort::Failed(Failure::new(Reason::Limit, message)));
+        }
+        self.key_bytes += bytes;
+        if self.key_bytes > MAX_COMMAND_BYTES {
+            return Err(too_much_written());
         }
         self.memory.grow(bytes as u64).map_err(Abort::Failed)
     }
@@ -131,8 +163,8 @@ impl Footprint {
     }
 
     /// The expectations: first that the app's version is the active one, then one for each read.
-    pub(super) fn expected<'a>(&'a self, (key, value): &'a (String, String)) -> Vec<(Database, Expected<'a>)> {
-        let version = (Database::RESERVED, Expected::Value { key: slice(key), value: Some(slice(value)) });
+    pub(super) fn expected<'a>(&'a self, mark: &'a ActiveMark) -> Vec<(Database, Expected<'a>)> {
+        let version = (Database::RESERVED, mark.expected());
         let keys = self.keys.iter().filter_map(|(key, entry)| {
             Some(match entry.read.as_ref()? {
                 (Some(value), as_of) if value.len() > SHORT_VALUE_BYTES => {
@@ -174,5 +206,10 @@ impl Footprint {
 
 pub(super) fn too_much_written() -> Abort {
     let message = "the keys that the request uses and the values that it writes have more than 2 MiB together";
+    Abort::Failed(Failure::new(Reason::Limit, message))
+}
+
+pub(super) fn too_much_listed() -> Abort {
+    let message = "the request has listed more than 100,000 keys or 4 MiB of keys";
     Abort::Failed(Failure::new(Reason::Limit, message))
 }

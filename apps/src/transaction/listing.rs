@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use amaters_cluster::kv::{Expected, MAX_KEY_BYTES, MAX_SCAN_COUNT, Query, Reply, Slice};
-use ukehi_keyvalue::{Error, KeyPage};
+use amaters_cluster::kv::{Expected, MAX_SCAN_COUNT, Query, Reply, Slice};
+use ukehi_keyvalue::{Error, KeyPage, cursor};
 
 use super::Abort;
 use super::footprint::{Footprint, Range};
@@ -17,17 +17,8 @@ pub(super) struct Listing<'a> {
 }
 
 impl<'a> Listing<'a> {
-    /// A cursor is `k`, and the rest of a key after the prefix in hexadecimal digits, as outside of
-    /// transactions.
     pub(super) fn new(prefix: &'a str, cursor: Option<&str>) -> Result<Self, Error> {
-        let decode = |cursor: &str| {
-            let rest = cursor.strip_prefix('k').filter(|digits| digits.len() <= 2 * MAX_KEY_BYTES);
-            let rest = rest.and_then(|digits| hex::decode(digits).ok());
-            rest.map(|rest| [prefix.as_bytes(), &rest].concat()).ok_or_else(|| {
-                Error::Other("the cursor is not one that `list-keys` has returned: start with none".to_owned())
-            })
-        };
-        Ok(Self { prefix, after: cursor.map(decode).transpose()? })
+        Ok(Self { prefix, after: cursor.map(|cursor| cursor::decode(prefix, cursor)).transpose()? })
     }
 
     /// A scan starts after a key, so the key that is the prefix itself needs its own query.
@@ -62,8 +53,8 @@ impl<'a> Listing<'a> {
             }
         }
         let keys = page.into_iter().map(str::to_owned).collect();
-        footprint.add_range(range, stored.len())?;
-        Ok(KeyPage { keys, cursor: last.map(|last| format!("k{}", hex::encode(&last[prefix.len()..]))) })
+        footprint.add_range(range, &stored)?;
+        Ok(KeyPage { keys, cursor: last.map(|last| cursor::encode(self.prefix, last)) })
     }
 }
 

@@ -37,7 +37,7 @@ fn versions_are_deployed_listed_rolled_back_and_removed() {
 
     assert!(cluster.app(&["rollback", "shop"]).contains("version 1 serves /shop"));
     assert_eq!(client.ask("/shop/increment?n"), "3a");
-    cluster.refuses(&["rollback", "shop"], "shop has no version before 1: it has 1, 2");
+    cluster.refuses(&["rollback", "shop"], "shop has no version that served before 1: it has 1, 2");
     cluster.deploy("other", &["--route", "/store"]);
     cluster.refuses(&["rollback", "shop", "--to", "2"], "the app other has the route /store");
     cluster.app(&["remove", "other"]);
@@ -50,6 +50,39 @@ fn versions_are_deployed_listed_rolled_back_and_removed() {
     for command in ["remove", "rollback", "logs"] {
         cluster.refuses(&[command, "shop"], "there is no app \"shop\"");
     }
+}
+
+#[test]
+fn a_rollback_skips_a_version_that_was_rolled_back() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &[]);
+    for _ in 0..2 {
+        cluster.deploy("shop", &[]);
+        assert!(cluster.app(&["rollback", "shop"]).contains("version 1 serves"));
+    }
+}
+
+#[test]
+fn a_component_can_read_keys_while_it_starts() {
+    let cluster = AppCluster::start(1);
+    cluster.redis::<()>(1, &["SET", "shop:go", ""]);
+    cluster.deploy("shop", &["--config", "start-after=go"]);
+    assert_eq!(cluster.client(1).ask("/shop"), "hello");
+}
+
+#[test]
+fn a_node_that_dies_while_it_loads_a_version_rejects_it() {
+    let mut cluster = AppCluster::start(1);
+    cluster.deploy("shop", &[]);
+    let mut deploy = cluster.command(&["deploy", text(&component("app-probe")), "--name", "shop", "--timeout", "1h"]);
+    let mut deploy = deploy.args(["--config", "start-after=never"]).spawn().expect("it starts");
+    wait_until("the version starts", || cluster.nodes.log(1).contains("waiting to start").then_some(()));
+    deploy.kill().and_then(|()| deploy.wait()).expect("it ends");
+    cluster.nodes.kill(1);
+    cluster.restart(1);
+    cluster.nodes.ready(1);
+    wait_until("it is rejected", || cluster.app(&["list"]).contains("has stopped while it compiled").then_some(()));
+    assert_eq!(cluster.client(1).ask("/shop"), "hello");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Hostile apps cost their callers an error, and nothing else.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::thread;
 
 use amaters_cluster_host_tests::process::wait_until;
@@ -12,6 +14,8 @@ fn each_limit_ends_the_request_with_its_reason() {
     cluster.deploy("bad", &["--memory", "16MiB", "--max-response-body", "1MiB", "--timeout", "60s"]);
     cluster.deploy("slow", &["--timeout", "300ms"]);
     cluster.deploy("greedy", &["--memory", "4MiB", "--total-memory", "4MiB", "--timeout", "60s"]);
+    cluster.deploy("single", &["--memory", "4MiB", "--total-memory", "4MiB", "--single-operations"]);
+    cluster.deploy("other", &["--timeout", "60s"]);
     let client = cluster.client(1);
     for (path, code, reason, words) in [
         ("/bad/memory", 500, "memory", "more than its memory of 16.0 MiB"),
@@ -22,6 +26,10 @@ fn each_limit_ends_the_request_with_its_reason() {
         ("/bad/large-values?3", 500, "limit", "2 MiB"),
         ("/bad/silent", 500, "no-response", "no response"),
         ("/greedy/flood", 503, "overloaded", "total-memory of 4.0 MiB"),
+        ("/greedy/hoard?100", 503, "overloaded", "total-memory of 4.0 MiB"),
+        ("/single/hoard?100", 500, "memory", "total-memory of 4.0 MiB"),
+        ("/greedy/truncate", 500, "no-response", "not finished the body"),
+        ("/other/long-keys?40", 500, "limit", "2 MiB"),
         ("/slow/loop", 500, "timeout", "timeout of 300ms"),
         ("/slow/chatter", 500, "timeout", "timeout of 300ms"),
         ("/slow/sleep?60000", 500, "timeout", "timeout of 300ms"),
@@ -59,6 +67,44 @@ fn bodies_are_limited_with_or_without_a_length() {
     assert!(cluster.client(1).try_post("/large/echo", &large).expect("it answers").body == large);
     let flood = cluster.client(1).try_post("/streamed/flood", "");
     assert!(matches!(flood, Err(ureq::Error::Io(_) | ureq::Error::Protocol(_))), "the connection ends");
+}
+
+#[test]
+fn listings_count_by_their_bytes_and_only_once() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &["--max-keys", "40", "--timeout", "60s"]);
+    let add_key = |last: &str| cluster.redis::<()>(1, &["SET", &format!("shop:{last:>60000}"), ""]);
+    add_key("a");
+    assert_eq!(cluster.client(1).ask("/shop/list?50"), "50");
+    add_key("b");
+    assert!(cluster.client(1).fails("/shop/list?1", 500, "limit").contains("max-keys of 40"));
+}
+
+#[test]
+fn stalled_uploads_leave_room_for_small_requests() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &["--memory", "4MiB", "--total-memory", "4MiB", "--timeout", "1h"]);
+    let upload = |_| {
+        let mut connection = TcpStream::connect(cluster.port(1)).expect("it listens");
+        let request = format!("POST /shop HTTP/1.1\r\nhost: a\r\ncontent-length: 999999\r\n\r\n{:50000}", "");
+        let _ = connection.write_all(request.as_bytes()); // the node may have refused it
+        connection
+    };
+    let _uploads: Vec<_> = (0..80).map(upload).collect();
+    let refused = r#"amaters_cluster_app_failures_total{app="shop",reason="overloaded"}"#;
+    wait_until("only 2 MiB of uploads are left", || {
+        cluster.nodes.node(1).metric(refused).filter(|count| *count >= 39.0)
+    });
+    assert_eq!(cluster.client(1).ask("/shop"), "hello");
+}
+
+#[test]
+fn the_log_explains_a_trap_with_the_error_of_the_store() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &["--read-only-bucket", "default=shop:"]);
+    cluster.client(1).fails("/shop/keys?1", 500, "trap");
+    let log = cluster.app(&["logs", "shop", "--no-follow"]);
+    assert!(log.contains("the last error of wasi:keyvalue: "), "{log}");
 }
 
 #[test]

@@ -21,6 +21,16 @@ use wasi::keyvalue::{atomics, batch};
 struct Probe;
 export!(Probe);
 
+/// Runs while the component is instantiated. The setting `start-after` names a key to wait for.
+#[unsafe(no_mangle)]
+extern "C" fn _initialize() {
+    let key = config("start-after");
+    if !key.is_empty() {
+        print("waiting to start\n", 1);
+        await_key(&store::open("").expect("each app has this bucket"), &key);
+    }
+}
+
 impl exports::wasi::http::incoming_handler::Guest for Probe {
     fn handle(request: IncomingRequest, out: ResponseOutparam) {
         let target = request.path_with_query().unwrap_or_default();
@@ -30,6 +40,7 @@ impl exports::wasi::http::incoming_handler::Guest for Probe {
         let bucket = store::open("").expect("each app has this bucket");
         match behaviour {
             "silent" => {}
+            "truncate" => truncate(&bucket, out),
             "flood" => respond(out, |stream| while stream.blocking_write_and_flush(&[b'x'; 4096]).is_ok() {}),
             // Sends a part, and the rest once a key exists.
             "stream" => respond(out, |stream| {
@@ -89,6 +100,9 @@ fn answer(bucket: &Bucket, behaviour: &str, arguments: &[&str]) -> String {
         ("chatter", _) => print("chatter\n", usize::MAX),
         ("memory", _) => std::iter::repeat_with(|| black_box(vec![1_u8; 1 << 20]).leak()).count().to_string(),
         ("handles", _) => std::iter::repeat_with(|| std::mem::forget(Fields::new())).count().to_string(),
+        ("hoard", [bodies]) => (0..count(bodies)).map(|_| hoard()).count().to_string(),
+        ("list", [times]) => (0..count(times)).map(|_| list(bucket).len()).sum::<usize>().to_string(),
+        ("long-keys", [keys]) => (0..count(keys)).map(|key| get(bucket, &format!("{key:60000}"))).collect(),
         ("recursion", _) => recurse(0).to_string(),
         _ => "hello".to_owned(),
     }
@@ -173,6 +187,27 @@ fn call(authority: &str, path: &str) -> String {
         Ok(response) => format!("{} {}", response.status(), read(&response.consume().expect("it is taken once"))),
         Err(code) => format!("{code:?}"),
     }
+}
+
+/// Writes a key, and sends less than it announces. It neither finishes nor drops the body.
+fn truncate(bucket: &Bucket, out: ResponseOutparam) {
+    set(bucket, "truncated", "written");
+    let headers = Fields::from_list(&[("content-length".to_owned(), b"1000".to_vec())]).expect("it is valid");
+    let response = OutgoingResponse::new(headers);
+    let body = response.body().expect("it is taken once");
+    ResponseOutparam::set(out, Ok(response));
+    write(&body.write().expect("it is taken once"), b"a part");
+    std::mem::forget(body);
+}
+
+/// Keeps a response whose body is in the host's buffer.
+fn hoard() {
+    let response = OutgoingResponse::new(Fields::new());
+    let body = response.body().expect("it is taken once");
+    let stream = body.write().expect("it is taken once");
+    let room = stream.check_write().expect("it is open");
+    stream.write(&vec![0; room as usize]).expect("it has room");
+    std::mem::forget(response);
 }
 
 fn recurse(depth: u64) -> u64 {
