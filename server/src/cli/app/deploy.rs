@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use serde_json::json;
+use serde_json::{Value, json};
 use ukehi_apps::{Accepted, CHUNK_BYTES, Deployment, Settings, sha256};
 
 use super::admin_ports::AdminPorts;
@@ -46,7 +46,19 @@ fn dropped(old: &Settings, new: &Settings) -> Vec<String> {
     let buckets = old.buckets.keys().chain(old.read_only_buckets.keys());
     let buckets = buckets.filter(|name| !new.buckets.contains_key(*name) && !new.read_only_buckets.contains_key(*name));
     notes.extend(buckets.map(|name| format!("the bucket {name:?}")));
+    let hosts = old.outgoing_hosts.iter().filter(|host| !new.outgoing_hosts.contains(host));
+    notes.extend(hosts.map(|host| format!("the outgoing host {host}")));
+    notes.extend(back_to_default(old, new).iter().map(|name| format!("the setting {name}")));
     notes
+}
+
+/// The names of the switches and limits that the last version had changed, and the new one has not.
+fn back_to_default(old: &Settings, new: &Settings) -> Vec<String> {
+    let [old, new, default] = [old, new, &Settings::default()].map(|settings| json!(settings));
+    let is_dropped = |(name, value): &(&String, &Value)| {
+        !value.is_array() && !value.is_object() && old[name.as_str()] != **value && new[name.as_str()] == **value
+    };
+    default.as_object().into_iter().flatten().filter(is_dropped).map(|(name, _)| name.clone()).collect()
 }
 
 /// Waits until all nodes that run serve the version.
@@ -59,7 +71,8 @@ fn await_switch(cluster: &AdminPorts, name: &str, accepted: &Accepted) -> Result
             bail!("another command has changed {name} in the meantime: see `ukehi app list`");
         };
         if let Some(error) = &change.error {
-            return Err(anyhow!("{error}").context(format!("{name} is unchanged")));
+            let outcome = if app.is_some_and(|app| app.active.is_some()) { "is unchanged" } else { "is not deployed" };
+            return Err(anyhow!("{error}").context(format!("{name} {outcome}")));
         }
         if let Some(active) = app.and_then(|app| app.active.as_ref())
             && change.switched
@@ -76,5 +89,20 @@ fn await_switch(cluster: &AdminPorts, name: &str, accepted: &Accepted) -> Result
             eprintln!("waiting for {} to compile version {}", nodes(&change.awaited), accepted.version);
         }
         sleep(POLL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_switches_limits_and_hosts_are_named_and_changed_ones_are_not() {
+        let plain = Settings { route: "/shop".to_owned(), ..Settings::default() };
+        let outgoing_hosts = vec!["example.com".to_owned()];
+        let old = Settings { strip_route: true, concurrency: 5, memory: 1 << 20, outgoing_hosts, ..plain.clone() };
+        let mut notes = dropped(&old, &Settings { concurrency: 6, ..plain });
+        notes.sort();
+        assert_eq!(notes, ["the outgoing host example.com", "the setting memory", "the setting strip-route"]);
     }
 }

@@ -24,8 +24,12 @@ pub(super) fn run(cluster: &AdminPorts, json: bool) -> Result<()> {
     } else {
         println!("{table}");
     }
-    for (name, change) in view.apps.iter().filter_map(|app| Some((&app.name, app.change.as_ref()?))) {
+    for (app, change) in view.apps.iter().filter_map(|app| Some((app, app.change.as_ref()?))) {
+        let name = &app.name;
         match &change.error {
+            Some(error) if app.active.is_none() => {
+                println!("{name} was rejected by {error}. `ukehi app remove {name}` removes this line");
+            }
             Some(error) => println!("{name}: the last change was rejected by {error}"),
             None if !change.switched => println!("{name}: a change waits for {}", nodes(&change.awaited)),
             None => {}

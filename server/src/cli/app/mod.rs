@@ -46,7 +46,7 @@ enum AppCommand {
         /// The app
         #[arg(value_parser = name)]
         name: String,
-        /// The version [default: the one before the active one]
+        /// The version [default: the one that the active one has replaced]
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
         #[command(flatten)]
