@@ -18,7 +18,7 @@ use super::disk::{BLOCK_BYTES as BLOCK, DiskFile, sync_file};
 /// buffer stays small.
 const PIECE: usize = 256 * BLOCK;
 
-/// A segment's file, which receives zeros, and then groups of records.
+/// A preallocated file that receives groups of records.
 pub(super) struct DirectFile {
     /// `None` once the file system has rejected a direct write.
     direct: Option<File>,
@@ -34,7 +34,7 @@ impl DirectFile {
         let mut options = File::options();
         options.read(true).write(true);
         let cached = options.open(path)?;
-        // Drops the pages left from reading the file. Otherwise each direct write would have to
+        // Drops the pages left from preparing the file. Otherwise each direct write would have to
         // invalidate some.
         let _ = fadvise(&cached, 0, None, Advice::DontNeed);
         let direct = options.custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok();

@@ -34,7 +34,7 @@ pub(crate) trait Disk: Send + Sync {
     fn size(&self, path: &Path) -> io::Result<u64>;
     /// Opens an existing file for writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
-    /// Opens an existing file for writes that are synced soon, and need not stay in the page cache.
+    /// Opens an existing file of its final size for many small writes with a sync after each.
     fn open_for_groups(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
     /// Creates an empty file for writing, and replaces an existing one.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;

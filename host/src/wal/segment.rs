@@ -113,9 +113,7 @@ pub(crate) fn prepare(
     let path = path(dir, number);
     let temporary = dir.join(format!("{number:016x}{EXTENSION}{TEMPORARY}"));
     let fill = || {
-        disk.create(&temporary)?;
-        // Past the page cache, which would take fresh memory for all these zeros.
-        let mut file = disk.open_for_groups(&temporary)?;
+        let mut file = disk.create(&temporary)?;
         let mut done = 0;
         while done < bytes {
             let (piece, began) = (usize::try_from(bytes - done).unwrap_or(usize::MAX).min(ZEROS.len()), Instant::now());
