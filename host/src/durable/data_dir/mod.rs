@@ -19,7 +19,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use amaters_cluster_core::ClusterId;
 
-use crate::wal::disk::create_dir;
+use crate::wal::disk::{create_dir, is_full};
 
 mod error;
 mod identity;
@@ -234,9 +234,12 @@ pub fn lock(dir: &Path) -> Result<File, DataDirError> {
         }
         Err(TryLockError::Error(error)) => return Err(failed("lock", &path)(error)),
     }
-    // Overwrites the old id and then truncates the file, which needs no space on a full disk.
+    // Overwrites the old id and then truncates the file, which needs no space on most file systems.
     let id = format!("{}\n", std::process::id());
-    let written = file.write_all(id.as_bytes()).and_then(|()| file.set_len(id.len() as u64));
-    written.map_err(failed("write to", &path))?;
+    match file.write_all(id.as_bytes()).and_then(|()| file.set_len(id.len() as u64)) {
+        // On btrfs it does. The id only serves an error message, which must not name the old one.
+        Err(error) if is_full(&error) => drop(file.set_len(0)),
+        written => written.map_err(failed("write to", &path))?,
+    }
     Ok(file)
 }
