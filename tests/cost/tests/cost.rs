@@ -32,13 +32,13 @@ static SCALE: LazyLock<Option<f64>> =
 const OF_MANY_CLIENTS: Cost = Cost { instructions: 19_960.0, allocations: 8.3 };
 
 /// The same in the sandbox, without encryption. The allocations are those of the host.
-const IN_SANDBOX: Cost = Cost { instructions: 1.0, allocations: 1.0 };
+const IN_SANDBOX: Cost = Cost { instructions: 32_430.0, allocations: 5.9 };
 
 /// A write of a single client, for which the nodes wake up eleven times.
-const OF_ONE_CLIENT: Cost = Cost { instructions: 109_500.0, allocations: 75.7 };
+const OF_ONE_CLIENT: Cost = Cost { instructions: 105_840.0, allocations: 75.7 };
 
-/// A write to the key-value map, including the encoding of the command.
-const OF_MAP: Cost = Cost { instructions: 4404.0, allocations: 4.1 };
+/// A write to the key-value map, including the encoding of the command, and the prefetch.
+const OF_MAP: Cost = Cost { instructions: 5038.0, allocations: 4.1 };
 
 #[test]
 fn writes_of_many_clients_cost_the_core_little() {
