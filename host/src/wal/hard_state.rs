@@ -142,6 +142,11 @@ pub(crate) fn renew<'s>(
         if newer && copy {
             continue;
         }
+        // If a crash has torn the second file, the first is the only copy, and must not be written
+        // before the second is whole again. A failure shows in the write below.
+        if read_copy(disk, &path(dir, group), group).is_err() {
+            let _ = overwrite(disk, dir, &path(dir, group), &image);
+        }
         match write(disk, dir, journal, group, state) {
             // The first file of the copy is missing, because version 0.2.0 did not write it, and
             // there is no space to create it. The second one is overwritten in place, which needs

@@ -281,3 +281,21 @@ fn a_copy_of_another_group_or_version_is_rejected() {
     }
     assert!(segment::number_of("hard-state-3").is_none());
 }
+
+#[test]
+fn a_crash_during_the_start_after_a_torn_copy_leaves_one_file_intact() {
+    let (dir, group) = (dir(), GroupId(0));
+    for (calls, mut keeps) in (0..20).flat_map(|calls| [(calls, false), (calls, true)]) {
+        let disk = FaultyDisk::default();
+        hard_state::write(&disk, dir, 7, group, b"first").expect("the disk is well");
+        disk.put(&hard_state::path(dir, group), b"torn".to_vec());
+        disk.lose_power_after(calls);
+        let _ = hard_state::renew(&disk, dir, 7, [(group, &b"later"[..])].into_iter());
+        disk.power_up(|| {
+            keeps = !keeps;
+            keeps
+        });
+        let found = hard_state::read(&disk, dir, group);
+        assert!(matches!(found, Ok(Some(_))), "after {calls} calls: {found:?}");
+    }
+}
