@@ -1,6 +1,6 @@
 //! Queues for keys that many requests want to change.
 //!
-//! Without them, most runs would be in vain, and the leader's requests would win every race. After a
+//! Without them, most runs would be wasted, and the leader's requests would win every race. After a
 //! conflict, a request therefore waits for its turn among this node's requests for that key. If it
 //! loses again, it takes a *ticket*, a key in the reserved database, and waits until that is the
 //! oldest one. Requests that see a ticket queue as well, so the nodes take turns.

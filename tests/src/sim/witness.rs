@@ -230,10 +230,9 @@ impl Simulation<'_> {
     /// Whether this is the only initial member that has a log, in a run with a witness. If it lost
     /// that, too, the two would bootstrap another cluster.
     pub(super) fn is_last_founder(&self, id: NodeId) -> bool {
-        let lacks_log =
-            |founder: &NodeId| *founder == id || self.cluster.member(*founder).disk.durable().last().is_none();
-        let founders = &self.cluster.member(id).config.voters;
-        self.witness.is_some() && !founders.is_empty() && founders.iter().all(lacks_log)
+        let lacks_log = |voter: &NodeId| *voter == id || self.cluster.member(*voter).disk.durable().last().is_none();
+        let voters = &self.cluster.member(id).config.voters;
+        self.witness.is_some() && !voters.is_empty() && voters.iter().all(lacks_log)
     }
 
     /// Whether the other voter of a pair can go on with the witness if this one loses its disk.
