@@ -93,7 +93,7 @@ impl Deployments {
         let catalog = Catalog::read(&self.0, Consistency::Linearizable).await?;
         let nodes = ServingNodes::read(&self.0).await?;
         let apps = catalog.apps.iter().map(|(name, record)| AppView::new(name, record, &nodes)).collect();
-        Ok(AppsView { apps, down: nodes.down.into_iter().collect() })
+        Ok(AppsView { apps, down: nodes.down.into_iter().collect(), served: nodes.any_runs })
     }
 
     /// Stores a chunk of a component for an hour, and returns its [`sha256`].

@@ -14,6 +14,8 @@ pub struct AppsView {
     pub apps: Vec<AppView>,
     /// The members that have a port for apps, but are down.
     pub down: Vec<u64>,
+    /// Whether a member that has a port for apps is running.
+    pub served: bool,
 }
 
 /// An app.

@@ -53,6 +53,7 @@ pub struct BackupOptions {
     to: PathBuf,
     /// Admin addresses of the cluster: the first node that can provides the backup
     #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     /// Credentials.
     #[command(flatten)]

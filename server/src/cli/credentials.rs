@@ -41,6 +41,17 @@ pub(super) fn default_admin() -> Vec<String> {
     local_admin(&variable).unwrap_or_else(|| vec!["127.0.0.1:8091".to_owned()])
 }
 
+/// An address of `--admin`. It may be the URL of a node's page, as a browser shows it.
+pub(super) fn admin_address(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let address = text.strip_prefix("http://").unwrap_or(text);
+    if address.contains("://") {
+        // Whether TLS is used depends on `--ca`. Ignoring `https://` could send a password without it.
+        return Err("expected HOST:PORT, such as 10.0.0.4:8091. For TLS, leave out https://, and add --ca FILE.pem");
+    }
+    Ok(address.trim_end_matches('/').to_owned())
+}
+
 /// An environment variable.
 pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())

@@ -37,6 +37,7 @@ pub enum KeyCommands {
         source: KeySource,
         /// The nodes' admin addresses
         #[arg(long, value_name = "ADDR", value_delimiter = ',', required_unless_present_any = SOURCES)]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials for --admin.
         #[command(flatten)]
@@ -50,6 +51,7 @@ pub enum KeyCommands {
         version: Option<u32>,
         /// The nodes' admin addresses: the leader's has to be among them
         #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
         #[command(flatten)]

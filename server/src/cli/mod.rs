@@ -81,6 +81,7 @@ enum Command {
     Status {
         /// The nodes' admin addresses
         #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Prints JSON
         #[arg(long)]
@@ -93,6 +94,7 @@ enum Command {
     Top {
         /// Admin addresses of one or more nodes
         #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
         #[command(flatten)]
@@ -108,6 +110,7 @@ enum Command {
         to: Option<u64>,
         /// The nodes' admin addresses
         #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
         #[command(flatten)]

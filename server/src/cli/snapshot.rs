@@ -67,6 +67,7 @@ pub enum SnapshotCommand {
     Create {
         /// The nodes' admin addresses
         #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
         #[command(flatten)]

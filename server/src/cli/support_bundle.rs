@@ -30,6 +30,7 @@ pub struct SupportBundleOptions {
     to: PathBuf,
     /// Admin addresses of one or more nodes
     #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     /// Credentials.
     #[command(flatten)]

@@ -287,3 +287,15 @@ fn a_backup_is_restored_to_new_file_systems_and_links() {
     assert!(!done && words.contains("was interrupted: repeat it"), "{words}");
     assert!(restore(&path("backup"), &interrupted, &cluster.key_file()).0);
 }
+
+#[test]
+fn an_admin_address_may_be_the_url_of_the_page() {
+    let cluster = Processes::start(1);
+    let address = cluster.admin_addresses();
+    for command in [&["status"][..], &["member", "list"], &["app", "list"]] {
+        let (done, words) = said(ukehi().args(command).args(["--admin", &format!("http://{address}/")]));
+        assert!(done, "{command:?}: {words}");
+        let (done, words) = said(ukehi().args(command).args(["--admin", &format!("https://{address}")]));
+        assert!(!done && words.contains("leave out https://, and add --ca"), "{command:?}: {words}");
+    }
+}

@@ -35,6 +35,11 @@ pub(super) struct AdminPorts {
     current: AtomicUsize,
 }
 
+/// No node could answer a request in time.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unavailable(String);
+
 /// Why a request has no answer.
 enum Failure {
     /// It has changed nothing, and another node or a later attempt may succeed.
@@ -91,7 +96,7 @@ impl AdminPorts {
             };
             attempts += 1;
             if began.elapsed() > PATIENCE && attempts >= self.addresses.len() {
-                return Err(anyhow!("{address}: {reason}"));
+                return Err(Unavailable(format!("{address}: {reason}")).into());
             }
             self.current.fetch_add(1, Ordering::Relaxed);
             sleep(RETRY_PAUSE);

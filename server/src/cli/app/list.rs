@@ -24,6 +24,9 @@ pub(super) fn run(cluster: &AdminPorts, json: bool) -> Result<()> {
     } else {
         println!("{table}");
     }
+    if !view.served {
+        println!("no running node serves apps: start {}", nodes(&view.down));
+    }
     for (app, change) in view.apps.iter().filter_map(|app| Some((app, app.change.as_ref()?))) {
         let name = &app.name;
         match &change.error {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use anyhow::Result;
 use ukehi_apps::{Error, LogLine, LogPage};
 
-use super::admin_ports::AdminPorts;
+use super::admin_ports::{AdminPorts, Unavailable};
 use crate::cli::nodes::{ask_all, statuses};
 
 /// Interval at which new lines are requested.
@@ -18,19 +18,28 @@ const POLL: Duration = Duration::from_millis(250);
 const SEARCH: Duration = Duration::from_secs(5);
 
 pub(super) fn run(cluster: &AdminPorts, name: &str, follows: bool) -> Result<()> {
-    if !cluster.apps()?.apps.iter().any(|app| app.name == name) {
-        return Err(Error::NoSuchApp(name.to_owned()).into());
-    }
+    let mut unchecked = match cluster.apps() {
+        Ok(view) if view.apps.iter().any(|app| app.name == name) => None,
+        Ok(_) => return Err(Error::NoSuchApp(name.to_owned()).into()),
+        // Logs are local to each node, so they can be read without a majority.
+        Err(error) if error.is::<Unavailable>() => Some(error),
+        Err(error) => return Err(error),
+    };
     let (mut nodes, mut searched) = (running_nodes(cluster), Instant::now());
     let mut positions = BTreeMap::new();
     loop {
         let mut lines = Vec::new();
         for (id, address) in &nodes {
-            let position = positions.entry(*id).or_insert(0);
+            let position = positions.get(id).copied().unwrap_or(0);
             if let Some(page) = cluster.get_at::<LogPage>(address, &format!("apps/{name}/logs?since={position}"))? {
-                *position = page.next;
+                positions.insert(*id, page.next);
                 lines.extend(page.lines.into_iter().map(|line| (*id, line)));
             }
+        }
+        match unchecked.take() {
+            Some(error) if positions.is_empty() => return Err(error), // no node has logs, either
+            Some(error) => eprintln!("warning: the app's name can't be checked: {error}"),
+            None => {}
         }
         lines.sort_by_key(|(_, line)| line.at);
         match lines.iter().try_for_each(|(id, line)| print(*id, line)) {

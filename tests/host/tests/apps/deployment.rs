@@ -168,6 +168,20 @@ fn a_cluster_without_a_port_for_apps_refuses_them() {
     let (done, words) =
         said(ukehi().args(["app", "deploy", text(&component("app-probe")), "--admin"]).arg(nodes.admin_addresses()));
     assert!(!done && words.contains("start nodes with --http"), "{words}");
+    let (done, words) = said(ukehi().args(["app", "list", "--admin"]).arg(nodes.admin_addresses()));
+    assert!(done && words.contains("no running node serves apps"), "{words}");
+}
+
+#[test]
+fn logs_can_be_read_without_a_majority() {
+    let mut cluster = AppCluster::start(2);
+    cluster.deploy("shop", &[]);
+    assert!(!cluster.app(&["list"]).contains("no running node"));
+    cluster.redis::<()>(1, &["SET", "shop:left", "1"]);
+    assert_eq!(cluster.client(1).ask("/shop/buy"), "1");
+    cluster.nodes.kill(2);
+    let words = cluster.app(&["logs", "shop", "--no-follow"]);
+    assert!(words.contains("node 1 [stdout] sold ") && words.contains("can't be checked"), "{words}");
 }
 
 #[test]
