@@ -339,6 +339,29 @@ fn no_term_begins_while_a_vote_is_being_written() {
     assert_eq!(cluster.node(candidate).expect("it is up").persistent_state().current_term.0, 1);
 }
 
+/// The candidate would start the next term if it got the pre-vote first.
+#[test]
+fn a_vote_is_sent_before_a_pre_vote_of_the_same_tick() {
+    let mut cluster = Cluster::new(2);
+    cluster.member_mut(NODE_2).disk_stalled = true;
+    let timeout = cluster.member(NODE_1).config.election_timeout_max;
+    cluster.pass(NODE_1, timeout);
+    cluster.settle();
+    assert!(is_in(&cluster, NODE_1, NodeState::Candidate));
+    cluster.pass(NODE_1, timeout);
+    cluster.tick(NODE_1);
+    assert!(is_in(&cluster, NODE_1, NodeState::PreCandidate));
+
+    cluster.member_mut(NODE_2).disk_stalled = false;
+    assert!(cluster.complete_all(NODE_2));
+    while !cluster.pool().is_empty() {
+        cluster.deliver(0);
+    }
+    cluster.settle();
+    let term = cluster.node(NODE_1).expect("it is up").persistent_state().current_term.0;
+    assert_eq!((cluster.leader(), term), (Some(NODE_1), 1));
+}
+
 fn is_in(cluster: &Cluster, id: NodeId, state: NodeState) -> bool {
     cluster.node(id).is_some_and(|node| node.state() == state)
 }

@@ -32,6 +32,7 @@ impl Node {
     ///   next term would end,
     /// - if it could not decrypt the sender's entries.
     pub(crate) fn on_pre_vote_request(&mut self, from: NodeId, request: &PreVoteRequest) {
+        self.release_durable_messages(); // a vote that has just become durable must arrive first
         let current = self.persistent.current_term;
         let vote_granted = self.may_vote()
             && (!self.hears_from_leader() || self.config.has_mutation(Mutation::PreVoteUnderLeader))
