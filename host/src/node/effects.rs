@@ -207,7 +207,7 @@ impl EffectHandler {
         while self.has_due_reads()
             && let Some(mut turn) = self.due.next()
         {
-            match self.with_machine(|machine| turn.take(machine.state_machine())) {
+            match self.with_machine(|machine| turn.take(machine.state_machine(), SLICE)) {
                 Some(true) => turn.finish(),
                 // If the state machine has failed, the caller receives the reason why the node
                 // ends. It is recorded before the request is dropped.

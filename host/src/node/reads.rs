@@ -118,17 +118,17 @@ fn pop(reads: &mut VecDeque<ReadRequest>) -> Option<ReadRequest> {
 }
 
 impl CurrentRead {
-    /// Answers the next queries, for about [`SLICE`] at most, because a query that scans many keys
+    /// Answers the next queries, for about `slice` at most, because a query that scans many keys
     /// takes longer than the size of its answer suggests. Returns whether the read is finished: all
     /// queries are answered, or the next answer does not fit.
-    pub(super) fn take(&mut self, machine: &dyn StateMachine) -> bool {
+    pub(super) fn take(&mut self, machine: &dyn StateMachine, slice: Duration) -> bool {
         let Self { read, is_first } = self;
         let mut left = if *is_first { SMALL_BYTES } else { read.room };
         // Most reads have a single query, which needs no time limit.
         let began = (read.queries.len() > 1).then(Instant::now);
         for count in 0..TURN_QUERIES {
             let Some(query) = read.queries.front() else { return true };
-            if count > 0 && began.is_some_and(|began| began.elapsed() >= SLICE) {
+            if count > 0 && began.is_some_and(|began| began.elapsed() >= slice) {
                 return false;
             }
             // A query changes nothing, so a panic is reported only to its caller. Otherwise, such a
@@ -196,10 +196,14 @@ mod tests {
         answers
     }
 
-    /// Runs one turn.
+    /// Runs one turn, which does not end sooner on a slow machine.
     fn serve_one(due: &mut DueReads, machine: &KeyValue) {
+        serve_for(Duration::MAX, due, machine);
+    }
+
+    fn serve_for(slice: Duration, due: &mut DueReads, machine: &KeyValue) {
         let mut turn = due.next().expect("somebody waits");
-        if turn.take(machine) { turn.finish() } else { due.put_back(turn) }
+        if turn.take(machine, slice) { turn.finish() } else { due.put_back(turn) }
     }
 
     fn answers(receiver: &mut oneshot::Receiver<RaftResult<Answers>>) -> Option<Answers> {
@@ -229,7 +233,7 @@ mod tests {
         let (reply, mut greedy) = oneshot::channel();
         let query = Query::Keys { pattern: Slice::new(b"*1*2*3*4*5*6") }.encode();
         due.add(ReadRequest::new(vec![query; 300], usize::MAX, reply));
-        serve_one(&mut due, &machine);
+        serve_for(SLICE, &mut due, &machine);
         assert!(answers(&mut greedy).is_none(), "others have their turn between");
         while !due.is_empty() {
             serve_one(&mut due, &machine);

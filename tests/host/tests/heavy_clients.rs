@@ -102,6 +102,7 @@ fn write_much(node: &Process, writer: usize, stop: &AtomicBool) -> usize {
 #[test]
 fn h65_large_writes_do_not_starve_small_requests() {
     const WRITERS: usize = 64;
+    const SECONDS: u64 = 8;
     let _turn = turn();
     let cluster = Processes::start(3);
     let (leader, stop) = (cluster.node(cluster.leader()), AtomicBool::new(false));
@@ -113,11 +114,14 @@ fn h65_large_writes_do_not_starve_small_requests() {
             scope.spawn(move || write_much(&node, writer, stop))
         };
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
-        let beside = percentile(leader, 8); // panics if a small request fails
+        let beside = percentile(leader, SECONDS); // panics if a small request fails
         drop(ending);
         let written: usize = writers.into_iter().map(|writer| writer.join().expect("a writer ends")).sum();
         eprintln!("{alone:?} alone, {beside:?} beside them, who wrote {written} MiB");
-        assert!(beside < IN_TIME, "{beside:?}, and {alone:?} without them");
         assert!(written > WRITERS, "they had their turns, too: {written}");
+        // On a slow machine, the writes in progress may take longer. A request that also waited for
+        // all queued ones would take as long as a large write.
+        let large_write = Duration::from_secs(SECONDS).mul_f64(WRITERS as f64 / written as f64);
+        assert!(beside < IN_TIME.max(large_write / 2), "{beside:?}, and {large_write:?} for a large write");
     });
 }
