@@ -3,7 +3,9 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::rc::Rc;
 
-use amaters_cluster_core::{Applied, ClusterId, Committed, Effect, LogIndex, MemberStatus, Node, NodeId, wire};
+use amaters_cluster_core::{
+    Applied, ClusterId, Committed, Effect, LogIndex, MemberStatus, Node, NodeId, Operation, Token, wire,
+};
 
 use super::snapshot_store::{decode, digest_of};
 use super::{Cluster, InFlight, NodeEvent, RequestOutcome, SimulatedNode};
@@ -144,14 +146,29 @@ impl SimulatedNode {
     }
 }
 
-/// Adds an effect to the fingerprint of the run.
+/// Adds an effect to the fingerprint of the run. Bytes are not formatted, which would take a fourth
+/// of a run's time.
 fn digest(digest: &mut DefaultHasher, id: NodeId, effect: &Effect) {
-    digest.write_u64(id.0);
+    let mut add = |numbers: &[u64], bytes: &[u8]| {
+        numbers.iter().for_each(|number| digest.write_u64(*number));
+        digest.write(bytes);
+    };
+    add(&[id.0], &[]);
     match effect {
-        Effect::Send { to, envelope } => {
-            digest.write_u64(to.0);
-            digest.write(envelope);
+        Effect::Send { to, envelope } | Effect::SendBulk { to, envelope } => add(&[to.0], envelope),
+        Effect::Persist { ticket, operations } => operations.iter().for_each(|operation| match operation {
+            Operation::HardState(state) => add(&[ticket.0], state),
+            Operation::Append { first, entries, .. } => add(&[ticket.0, first.0], entries),
+            Operation::Compact { first, base } => add(&[ticket.0, first.0], base),
+        }),
+        Effect::Apply { commands } => {
+            for Committed { index, term, timestamp, token, command, result_wanted } in commands {
+                let token = token.unwrap_or(Token::NONE);
+                add(&[index.0, term.0, timestamp.0, token.0, u64::from(*result_wanted)], command);
+            }
         }
-        other => digest.write(format!("{other:?}").as_bytes()),
+        Effect::RestoreState { piece } => add(&[], piece),
+        Effect::WriteSnapshot { id, offset, bytes } => add(&[id.index.0, id.term.0, *offset], bytes),
+        other => add(&[], format!("{other:?}").as_bytes()),
     }
 }
