@@ -19,3 +19,9 @@ pub mod mutations;
 mod render;
 pub mod script;
 pub mod sim;
+
+/// Whether tests run their searches completely, which takes several times as long.
+#[must_use]
+pub fn long_searches() -> bool {
+    std::env::var_os("LONG_SEARCHES").is_some()
+}

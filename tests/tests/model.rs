@@ -1,8 +1,9 @@
-//! Model checking of small clusters: Raft's properties hold in all reachable states, and mutations
+//! Model checking of small clusters: Raft's properties hold in the reachable states, and mutations
 //! are detected.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::model::{SearchBounds, SearchReport, explore};
+use amaters_cluster_tests::long_searches;
+use amaters_cluster_tests::model::{SearchBounds, SearchReport, explore, explore_nearest};
 
 const BOUNDS: SearchBounds = SearchBounds {
     nodes: 2,
@@ -20,14 +21,18 @@ const BOUNDS: SearchBounds = SearchBounds {
     mutation: None,
 };
 
+/// The steps after which a search ends early, unless long searches are wanted. They are enough to
+/// find the mutations within the same bounds.
+const MOST_STEPS: usize = 2_500_000;
+
 fn explored(bounds: SearchBounds) -> SearchReport {
-    let report = explore(bounds, 2);
+    let report = if long_searches() { explore(bounds, 2) } else { explore_nearest(bounds, 2, MOST_STEPS) };
     eprintln!("{report}");
     report
 }
 
 #[test]
-fn raft_holds_in_all_states_of_two_nodes() {
+fn raft_holds_for_two_nodes() {
     for bounds in [BOUNDS, SearchBounds { crashes: 0, entries: 2, heartbeats: 1, ..BOUNDS }] {
         let report = explored(bounds);
         assert_eq!(report.violation, None);
@@ -50,7 +55,7 @@ const CHANGE: SearchBounds =
     SearchBounds { nodes: 3, entries: 0, crashes: 0, timeouts: Some(1), writes_at_once: true, changes: 1, ..BOUNDS };
 
 #[test]
-fn raft_holds_in_all_states_of_three_nodes_that_change_their_members() {
+fn raft_holds_for_three_nodes_that_change_their_members() {
     let report = explored(CHANGE);
     assert_eq!(report.violation, None);
     assert!(report.states > 100_000, "the bounds leave room for something");
@@ -83,7 +88,7 @@ const LOSS: SearchBounds =
     SearchBounds { nodes: 3, terms: 2, crashes: 0, timeouts: Some(1), writes_at_once: true, losses: 1, ..BOUNDS };
 
 #[test]
-fn raft_holds_in_all_states_of_three_nodes_one_of_which_loses_its_disk() {
+fn raft_holds_for_three_nodes_one_of_which_loses_its_disk() {
     let report = explored(LOSS);
     assert_eq!(report.violation, None);
     assert!(report.states > 100_000, "the bounds leave room for something");
@@ -99,7 +104,7 @@ fn h60_a_vote_of_a_node_that_lost_its_disk_is_found_in_few_steps() {
 
 /// Includes the replacement of a disk by an empty one during the bootstrap.
 #[test]
-fn nodes_bootstrap_a_single_cluster_in_all_message_orders() {
+fn nodes_bootstrap_a_single_cluster_with_reordered_messages() {
     const FOUNDING: SearchBounds = SearchBounds { founding: true, crashes: 0, timeouts: Some(1), ..BOUNDS };
     for bounds in [
         SearchBounds { crashes: 1, ..FOUNDING },
@@ -118,7 +123,7 @@ const SNAPSHOT: SearchBounds =
     SearchBounds { nodes: 3, entries: 0, crashes: 0, timeouts: Some(1), writes_at_once: true, snapshots: 1, ..BOUNDS };
 
 #[test]
-fn raft_holds_in_all_states_with_snapshots_and_compacted_logs() {
+fn raft_holds_with_snapshots_and_compacted_logs() {
     let report = explored(SNAPSHOT);
     assert_eq!(report.violation, None);
     assert!(report.states > 100_000 && report.installations > 0, "snapshots are sent and installed");
@@ -134,6 +139,6 @@ fn a_node_recovers_from_its_snapshot_and_its_journal() {
 
 #[test]
 fn h17_a_snapshot_that_is_installed_late_is_found_in_few_steps() {
-    let report = explored(SearchBounds { entries: 1, mutation: Some(Mutation::LateSnapshotCounts), ..SNAPSHOT });
+    let report = explore(SearchBounds { entries: 1, mutation: Some(Mutation::LateSnapshotCounts), ..SNAPSHOT }, 2);
     assert!(report.violation.is_some(), "all holds");
 }

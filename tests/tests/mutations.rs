@@ -167,12 +167,21 @@ fn found(mutation: Mutation) -> FailedRun {
 }
 
 fn found_with(settings: RunSettings, mutation: Mutation) -> FailedRun {
-    found_among(SEEDS, settings, mutation)
+    // Few runs find these. If a change of the core outdates a seed, the search goes on from there.
+    let first = match mutation {
+        Mutation::CommitEarlierTerms => 2661,
+        Mutation::KeepLeaseInTransfer => 1477,
+        Mutation::KeyRetiredEarly => 8912,
+        Mutation::WrongSnapshotsStay => 551,
+        _ => SEEDS.start,
+    };
+    found_among(first..first + SEEDS.end, settings, mutation)
 }
 
 fn found_among(seeds: Range<u64>, settings: RunSettings, mutation: Mutation) -> FailedRun {
     let findings = search(RunSettings { mutation: Some(mutation), ..settings }, seeds, |_| {});
     let Some(failure) = findings.failure else { panic!("{} runs found nothing wrong", findings.runs) };
+    eprintln!("{mutation:?} is found with the seed {}", failure.settings.seed);
     assert!(failure.trace.len() > 1, "the last steps are told");
     let again = replay(failure.settings, 60).expect_err("the same settings give the same run");
     assert_eq!((&again.reason, &again.trace), (&failure.reason, &failure.trace));

@@ -1,20 +1,38 @@
 //! The default simulation: thousands of runs pass and take every rare path.
 
-use std::time::Instant;
-
+use amaters_cluster_tests::long_searches;
+use amaters_cluster_tests::sim::coverage::Coverage;
 use amaters_cluster_tests::sim::{DEFAULT_SEEDS, RunSettings, Situations, replay, run, search};
+
+/// The runs that are always made. Further ones follow until all rare paths were taken.
+const LEAST_RUNS: u64 = 2000;
+
+/// Later seeds that take paths which those runs miss. A change of the core may outdate them, which
+/// only makes the test take longer.
+const RARE_SEEDS: [u64; 1] = [3111];
+
+const RUNS_AT_ONCE: u64 = 250;
 
 #[test]
 fn the_default_runs_pass_and_take_every_rare_path() {
-    let start = Instant::now();
-    let findings = search(RunSettings::new(0), DEFAULT_SEEDS, |_| {});
-    if let Some(failure) = findings.failure {
-        panic!("{failure}");
+    let mut coverage = Coverage::default();
+    for seed in RARE_SEEDS {
+        coverage.add(&run(RunSettings::new(seed)).unwrap_or_else(|failure| panic!("{failure}")).coverage);
     }
-    assert_eq!(findings.runs, DEFAULT_SEEDS.end - DEFAULT_SEEDS.start, "runs");
-    let missing = findings.coverage.missing(Situations::DEFAULT);
-    assert!(missing.is_empty(), "no run took these paths: {}\n{}", missing.join(", "), findings.coverage);
-    eprintln!("{} runs in {:.1} s\n{}", findings.runs, start.elapsed().as_secs_f64(), findings.coverage);
+    let least = if long_searches() { DEFAULT_SEEDS.end } else { LEAST_RUNS };
+    let mut next = DEFAULT_SEEDS.start;
+    while next < least || !coverage.missing(Situations::DEFAULT).is_empty() {
+        let missing = coverage.missing(Situations::DEFAULT).join(", ");
+        assert!(next < DEFAULT_SEEDS.end, "no run took these paths: {missing}\n{coverage}");
+        let findings = search(RunSettings::new(0), next..next + RUNS_AT_ONCE, |_| {});
+        if let Some(failure) = findings.failure {
+            panic!("{failure}");
+        }
+        assert_eq!(findings.runs, RUNS_AT_ONCE, "runs");
+        coverage.add(&findings.coverage);
+        next += RUNS_AT_ONCE;
+    }
+    eprintln!("{next} runs\n{coverage}");
 }
 
 #[test]

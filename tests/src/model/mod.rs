@@ -117,10 +117,17 @@ pub struct SearchReport {
 /// Explores all states within the bounds.
 #[must_use]
 pub fn explore(bounds: SearchBounds, threads: usize) -> SearchReport {
+    explore_nearest(bounds, threads, usize::MAX)
+}
+
+/// Explores the states that are nearest to the start, until about `steps` steps were tried.
+#[must_use]
+pub fn explore_nearest(bounds: SearchBounds, threads: usize, steps: usize) -> SearchReport {
     let begin = Instant::now();
     let checker = ClusterModel { bounds, store: StateStore::default() }
         .checker()
         .threads(threads)
+        .target_state_count(steps)
         .finish_when(stateright::HasDiscoveries::AnyFailures)
         .spawn_bfs()
         .join();

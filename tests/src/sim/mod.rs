@@ -134,7 +134,7 @@ pub const MUTATIONS: [(&str, Mutation); 60] = [
     ("witness-lost-disk-votes", Mutation::LostDiskAsksWitness),
 ];
 
-/// The runs that every change must pass.
+/// The runs that a release must pass.
 pub const DEFAULT_SEEDS: Range<u64> = 0..10_000;
 
 /// The result of a check. An error describes the violated property.

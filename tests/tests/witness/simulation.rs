@@ -22,10 +22,19 @@ fn runs_with_a_witness_pass_and_take_its_rare_paths() {
 #[test]
 fn the_deliberate_bugs_are_found() {
     for (name, mutation) in MUTATIONS.into_iter().filter(|(name, _)| name.starts_with("witness-")) {
-        // Few runs find this one, and the first of them comes soon after this seed.
-        let first = if mutation == Mutation::VoteWriteComparesMemory { 800 } else { 0 };
+        // Few runs find these. If a change of the core outdates a seed, the search goes on from there.
+        let first = match mutation {
+            Mutation::LostDiskAsksWitness => 122,
+            Mutation::OlderWriteCounts => 524,
+            Mutation::PromiseDuringVoteWrite => 156,
+            Mutation::ReleaseIgnoresTerm => 137,
+            Mutation::VoteWriteComparesMemory => 800,
+            Mutation::VoteWriteIgnoresLast => 148,
+            _ => 0,
+        };
         let findings = search(RunSettings { mutation: Some(mutation), ..WITNESS }, first..5000, |_| {});
         let Some(failure) = findings.failure else { panic!("{} runs did not find {name}", findings.runs) };
+        eprintln!("{name} is found with the seed {}", failure.settings.seed);
         if let Err(failure) = run(RunSettings { mutation: None, ..failure.settings }) {
             panic!("this run fails without {name}: {failure}");
         }
