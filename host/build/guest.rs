@@ -80,15 +80,27 @@ impl Toolchain {
         Some(Self { cargo: cargo.to_owned(), rustc: rustc.to_owned(), linker, build_std })
     }
 
-    /// Compiles the core with the given features to a WebAssembly module below `target_dir`, and
-    /// returns its path.
+    /// Compiles the core to a WebAssembly module below `target_dir`, and returns its path.
     ///
     /// # Errors
     /// The command that failed. The compiler's output goes to standard error.
     #[allow(dead_code, reason = "xtask compiles the core only if it can make a component of it")]
-    pub(crate) fn compile_core(&self, workspace: &Path, target_dir: &Path, features: &str) -> Result<PathBuf, String> {
-        self.compile(workspace, target_dir, &[&CORE[..], &["--lib", "--features", features]].concat(), "")?;
+    pub(crate) fn compile_core(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
+        self.compile(workspace, target_dir, &[&CORE[..], &["--lib", "--features", "component"]].concat(), "")?;
         Ok(target_dir.join(TARGET).join("component").join("amaters_cluster_core.wasm"))
+    }
+
+    /// Compiles the core with the feature level of the previous version, like
+    /// [`Self::compile_core`]. Only tests use it, so it is optimized for size, which takes less time.
+    ///
+    /// # Errors
+    /// As [`Self::compile_core`].
+    #[allow(dead_code, reason = "of those that include this file, only xtask builds it")]
+    pub(crate) fn compile_earlier_core(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
+        let what = ["--example", "earlier", "--features", "component,earlier-version"];
+        let level = ["--config", "profile.component.package.amaters-cluster-core.opt-level='s'"];
+        self.compile(workspace, target_dir, &[&CORE[..], &what, &level].concat(), "")?;
+        Ok(target_dir.join(TARGET).join("component").join("examples").join("earlier.wasm"))
     }
 
     /// Compiles the key-value map, like [`Self::compile_core`].

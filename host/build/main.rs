@@ -49,7 +49,7 @@ fn component(out_dir: &Path, is_packaged: bool) -> Result<Vec<u8>, Box<dyn Error
         println!("cargo::rerun-if-changed={}", workspace.join(path).display());
     }
     let toolchain = guest::Toolchain::find().ok_or(guest::HOW_TO_SET_UP)?;
-    let module = toolchain.compile_core(&workspace, &guest_dir(out_dir), "component")?;
+    let module = toolchain.compile_core(&workspace, &guest_dir(out_dir))?;
     Ok(ComponentEncoder::default().module(&fs::read(module)?)?.validate(true).encode()?)
 }
 

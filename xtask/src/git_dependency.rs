@@ -98,6 +98,10 @@ fn run_program(checkout: &Path, folder: &Path) -> Result<()> {
     let target = target_dir()?;
     let mut program = cargo(&project, "run");
     program.args(["--quiet", "--release", "--target-dir"]).arg(&target).env("PROBE", apps::rust(apps::PROBE)?);
+    // The library itself is built for this test alone.
+    for name in ["amaters-cluster", "amaters-cluster-core", "ukehi-keyvalue", "ukehi-kv"] {
+        program.arg("--config").arg(format!("profile.release.package.{name}.opt-level=0"));
+    }
     let output = output_of(program.env("UKEHI_COMPONENT", target.join(package::COMPONENTS[0])))?;
     ensure!(output == "durable\n", "the program printed {output:?}");
     Ok(())
@@ -139,10 +143,7 @@ fn same_features(checkout: &Path) -> Result<String> {
     }
     let workspace = fs::read_to_string(checkout.join("Cargo.toml"))?;
     let profiles = workspace.find("[profile.release]").context("the workspace has profiles")?;
-    // The library itself is built for this test alone.
-    let unoptimized = ["amaters-cluster", "amaters-cluster-core", "ukehi-keyvalue", "ukehi-kv"]
-        .map(|name| format!("\n[profile.release.package.{name}]\nopt-level = 0\n"));
-    Ok(lines + "\n" + &workspace[profiles..] + &unoptimized.concat())
+    Ok(lines + "\n" + &workspace[profiles..])
 }
 
 fn cargo(folder: &Path, command: &str) -> Command {

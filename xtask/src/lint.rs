@@ -69,9 +69,11 @@ fn rust(fix: bool) -> Result<()> {
             .args(FEATURES)
             .args(deny_warnings),
         // The component's exports, which no other target compiles natively, the core without the
-        // deliberate bugs of its tests, and the other components.
+        // deliberate bugs of its tests, and the other components. Their macros are in the guests' folder.
         cargo("clippy")
-            .args(["--release", "--package", "amaters-cluster-core", "--features", "amaters-cluster-core/component"])
+            .args(["--profile", "component", "--target-dir"])
+            .arg(target_dir()?.join("guest"))
+            .args(["--package", "amaters-cluster-core", "--features", "amaters-cluster-core/component"])
             .args(components("--package"))
             .args(deny_warnings),
         cargo("doc")

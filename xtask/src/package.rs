@@ -28,7 +28,7 @@ pub(crate) fn component() -> Result<()> {
 
     let (toolchain, target_dir) = (Toolchain::find().context(HOW_TO_SET_UP)?, target_dir()?);
     let guest_dir = target_dir.join("guest");
-    let core = toolchain.compile_core(&workspace(), &guest_dir, "component").map_err(anyhow::Error::msg)?;
+    let core = toolchain.compile_core(&workspace(), &guest_dir).map_err(anyhow::Error::msg)?;
     let kv = toolchain.compile_kv(&workspace(), &guest_dir).map_err(anyhow::Error::msg)?;
     [core, kv].iter().zip(COMPONENTS).try_for_each(|(module, name)| encode(module, &target_dir.join(name)))
 }
@@ -40,7 +40,7 @@ pub(crate) fn earlier_component() -> Result<()> {
     use crate::guest::{HOW_TO_SET_UP, Toolchain};
 
     let (toolchain, target_dir) = (Toolchain::find().context(HOW_TO_SET_UP)?, target_dir()?);
-    let core = toolchain.compile_core(&workspace(), &target_dir.join("guest"), "component,earlier-version");
+    let core = toolchain.compile_earlier_core(&workspace(), &target_dir.join("guest"));
     encode(&core.map_err(anyhow::Error::msg)?, &target_dir.join("ukehi-earlier.wasm"))
 }
 

@@ -12,18 +12,14 @@ pub(crate) struct StepTimes {
 }
 
 impl StepTimes {
-    /// Prints the step's name, and runs it.
-    pub(crate) fn run<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Result<T> {
+    /// Prints the step's name, and runs it. A failure does not stop later steps: [`Self::finish`]
+    /// reports it.
+    pub(crate) fn check(&mut self, name: &str, step: impl FnOnce() -> Result<()>) {
         println!("== {name}");
         let start = Instant::now();
         let result = step();
         self.times.push((name.to_owned(), start.elapsed()));
-        result
-    }
-
-    /// Runs a step whose failure does not stop later ones. [`Self::finish`] reports it.
-    pub(crate) fn check(&mut self, name: &str, step: impl FnOnce() -> Result<()>) {
-        if let Err(error) = self.run(name, step) {
+        if let Err(error) = result {
             eprintln!("error: {error:#}");
             self.failed.push(name.to_owned());
         }
@@ -35,12 +31,18 @@ impl StepTimes {
         self.failed.extend(steps.failed);
     }
 
+    /// Fails if a step has failed so far.
+    pub(crate) fn require_success(&self) -> Result<()> {
+        ensure!(self.failed.is_empty(), "these steps failed: {}", self.failed.join("; "));
+        Ok(())
+    }
+
     /// Prints the seconds that each step took, and `success` if none has failed.
     pub(crate) fn finish(self, success: &str) -> Result<()> {
         for (name, time) in &self.times {
             println!("{:>6.0} s  {name}", time.as_secs_f64());
         }
-        ensure!(self.failed.is_empty(), "these steps failed: {}", self.failed.join("; "));
+        self.require_success()?;
         println!("== {success}");
         Ok(())
     }

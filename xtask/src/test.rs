@@ -41,6 +41,9 @@ const CORE: [&str; 1] = ["amaters-cluster-tests"];
 /// Tests that measure times or use the whole machine. They run one by one.
 const ALONE: [&str; 3] = ["restarts", "heavy_clients", "namespaces"];
 
+/// Tests that take longest. They start first, so that none of them is left to run alone.
+const LONGEST: [&str; 4] = ["app_examples", "amaters_cluster", "deploy", "witness"];
+
 /// The number of tests that run in parallel. Most of them wait for timers, disks and other
 /// processes.
 const AT_ONCE: usize = 4;
@@ -60,32 +63,41 @@ pub(crate) fn test(args: &[OsString]) -> Result<()> {
 /// tests, and run those that only compute.
 fn test_all() -> Result<()> {
     let mut steps = StepTimes::default();
-    steps.run("build the programs", build_programs)?;
+    // A component is compiled on one processor, so these must not be the last to end.
+    let build_guests = |steps: &mut StepTimes| {
+        steps.check("build the components", build_components);
+        steps.check("build the examples of apps", apps::build);
+    };
+    beside(&mut steps, build_guests, |steps| steps.check("build the programs", build_programs));
+    steps.require_success()?;
     let (mut products, mut core) = (Vec::new(), Vec::new());
     beside(&mut steps, test_packages, |steps| {
-        steps.check("build the examples of apps", apps::build);
         steps.check("build the tests of the products", || build_tests(&PRODUCTS).map(|built| products = built));
         steps.check("build the tests of the core", || build_tests(&CORE).map(|built| core = built));
     });
     let (alone, mut together) = products.into_iter().partition::<Vec<_>, _>(|test| ALONE.contains(&test.name.as_str()));
     together.extend(released_data()?);
+    together.sort_by_key(|test| !LONGEST.contains(&test.name.as_str()));
     let test_products = |steps: &mut StepTimes| {
         steps.check("run the tests of the products", || run_tests(together, AT_ONCE));
     };
     beside(&mut steps, test_products, |steps| {
         steps.check("run the tests of the core", || run_tests(core, 2));
         steps.check("use the library from a git URL", git_dependency::test_if_possible);
+        steps.check("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")));
     });
     steps.check("run tests that measure, one by one", || run_tests(alone, 1));
     steps.check("run the conformance cases that measure", || conformance::test_hosts(Part::Measuring));
-    steps.check("run the examples in the documentation", || run(cargo_test(&PRODUCTS).arg("--doc")));
     steps.finish("all tests passed")
 }
 
-/// Builds the components, and the programs and examples that tests start.
-fn build_programs() -> Result<()> {
-    package::earlier_component()?;
+fn build_components() -> Result<()> {
     package::component()?;
+    package::earlier_component()
+}
+
+/// Builds the programs and examples that tests start.
+fn build_programs() -> Result<()> {
     run(cargo_with("build", &PRODUCTS).args(["--bins", "--examples"]))
 }
 
@@ -100,6 +112,7 @@ fn test_packages(steps: &mut StepTimes) {
 
 /// Builds the program, and tests its Debian package in containers.
 pub(crate) fn test_package() -> Result<()> {
+    build_components()?;
     build_programs()?;
     container::test()
 }
