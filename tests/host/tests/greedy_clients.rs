@@ -65,11 +65,14 @@ fn a_user_that_opens_many_sessions_does_not_evict_those_of_others() {
     cmd("SESSION").arg("OPEN").exec(&mut client).expect("a session is opened");
     let count = |client: &mut Connection| -> RedisResult<u64> { client.incr("n", 1) };
     assert_eq!(count(&mut client), Ok(1));
+    // One after the other, because checking many passwords at once takes long on a busy machine.
+    let mut guests: Vec<_> = (0..CLIENTS).map(|_| node.connect()).collect();
+    for guest in &mut guests {
+        cmd("AUTH").arg(&["guest", "pw"]).exec(guest).expect("it may log in");
+    }
     thread::scope(|scope| {
-        for _ in 0..CLIENTS {
-            scope.spawn(|| {
-                let mut guest = node.connect();
-                cmd("AUTH").arg(&["guest", "pw"]).exec(&mut guest).expect("it may log in");
+        for mut guest in guests {
+            scope.spawn(move || {
                 for _ in 0..SESSIONS / CLIENTS {
                     let opened = cmd("SESSION").arg(&["OPEN", "TIMEOUT", "86400000"]).exec(&mut guest);
                     opened.expect("its own sessions make room");
