@@ -64,8 +64,8 @@ fn missing_keys_and_addresses_are_reported() {
     let builder = || RaftNode::builder(RaftConfig::new(1, vec![1, 2, 3])).data_dir(dir.path().join("data"));
     says(&refusal(builder().start()), &["`keys`", "`without_encryption`"]);
     let addresses = [(1, "127.0.0.1:1"), (2, "127.0.0.1:2")];
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("it has one");
-    let listener = std::net::TcpListener::bind(taken).expect("it is free again");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = listener.local_addr().expect("it has one");
     let config = RaftConfig::with_addresses(1, addresses);
     let refused =
         RaftNode::builder(config).data_dir(dir.path().join("other")).without_encryption().listen(taken).start();
@@ -124,7 +124,9 @@ async fn a_dropped_future_only_loses_the_answer() {
         let hurried = tokio::time::timeout(Duration::ZERO, handle.propose(vec!["INCR a".into()])).await;
         drop(hurried);
     }
-    assert_eq!(handle.query(vec!["GET a".into()]).await.expect("an answer"), ["50"]);
+    // A query could overtake commands whose outcome nobody knows yet. A command comes after them.
+    let last = handle.propose(vec!["INCR a".into()]).await.pop().expect("one outcome");
+    assert_eq!(last.expect("it commits").result, "51");
 }
 
 /// Panics or returns no results if a command says so.

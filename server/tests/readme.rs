@@ -21,7 +21,10 @@ struct ReadmeShell {
 
 impl ReadmeShell {
     fn new() -> Self {
-        let sockets = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        // The ports are unused for a long time, so they are below those that the system and other
+        // tests draw from.
+        let free = || (0..1000).find_map(|_| TcpListener::bind(("127.0.0.1", fastrand::u16(9200..10_000))).ok());
+        let sockets = [(); 4].map(|()| free().expect("a port"));
         let [client, admin, listen, http] = sockets.map(|socket| socket.local_addr().expect("it has an address"));
         Self { dir: tempfile::tempdir().expect("a directory"), client, admin, listen, http, started: Vec::new() }
     }

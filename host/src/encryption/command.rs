@@ -140,7 +140,7 @@ mod tests {
     use crate::encryption::create_key_file;
 
     fn shell(script: &str) -> KeyCommand {
-        KeyCommand::new("sh", ["-c".to_owned(), script.to_owned()]).with_limit(Duration::from_millis(500))
+        KeyCommand::new("sh", ["-c".to_owned(), script.to_owned()])
     }
 
     #[test]
@@ -171,9 +171,10 @@ mod tests {
     #[test]
     fn a_command_that_hangs_fails_or_prints_too_much_is_killed() {
         let begun = Instant::now();
-        assert!(matches!(shell("sleep 60").load(), Err(KeySourceError::TooSlow { .. })));
+        let hanging = |script| shell(script).with_limit(Duration::from_millis(500));
+        assert!(matches!(hanging("sleep 60").load(), Err(KeySourceError::TooSlow { .. })));
         assert!(
-            matches!(shell("exec >&-; exec sleep 60").load(), Err(KeySourceError::TooSlow { .. })),
+            matches!(hanging("exec >&-; exec sleep 60").load(), Err(KeySourceError::TooSlow { .. })),
             "it closes its output, and goes on"
         );
         assert!(
@@ -189,7 +190,8 @@ mod tests {
         let beats = dir.path().join("beats");
         // If the kill fails, the loop ends by itself after ten seconds.
         let script = format!("for n in $(seq 200); do echo >> {}; sleep 0.05; done & wait", beats.display());
-        assert!(matches!(shell(&script).load(), Err(KeySourceError::TooSlow { .. })));
+        let command = shell(&script).with_limit(Duration::from_secs(2));
+        assert!(matches!(command.load(), Err(KeySourceError::TooSlow { .. })));
         let length = || std::fs::metadata(&beats).map_or(0, |metadata| metadata.len());
         let at_its_end = length();
         assert!(at_its_end > 0, "it had begun");

@@ -20,6 +20,7 @@ fn config(id: u64, voters: &[u64], entries: u64) -> Config {
     let mut config = Config::new(id, voters.to_vec());
     config.snapshots.policy = SnapshotPolicy { entries: Some(entries), bytes: None };
     config.snapshots.tail_entries = 10;
+    config.request_timeout = Duration::from_secs(10); // enough for several elections with slow syncs
     config
 }
 
@@ -82,10 +83,35 @@ fn wait_for(node: &RaftNode, what: &str, holds: impl Fn(&Status) -> bool) -> Sta
     }
 }
 
+/// Writes this many keys at `writer`, no faster than `node` applies them and takes its snapshot of
+/// every 100 entries. So these don't depend on the speed of the disk, and none is due at the end.
+fn write_in_step(writer: &RaftNode, node: &RaftNode, keys: u32) {
+    for at in (0..keys).step_by(20) {
+        write(writer, at..at + 20);
+        let written = writer.status().expect("a status").applied_index;
+        wait_for(node, "it has applied all, and no snapshot is due", |status| {
+            let latest = status.snapshots.latest.map_or(0, |latest| latest.index.0);
+            status.applied_index >= written
+                && status.snapshots.taking.is_none()
+                && status.applied_index.0 < latest + 100
+        });
+    }
+}
+
+/// Waits until these nodes can bring a node that lacks nearly all entries up to date only with a
+/// snapshot.
+fn wait_for_short_logs(nodes: &[RaftNode]) {
+    for node in nodes {
+        wait_for(node, "a snapshot has replaced the first entries", |status| status.first_index.0 > 50);
+    }
+}
+
 /// Starts three nodes, stops the third once the cluster is bootstrapped, and returns the other two.
 fn bootstrapped(start: &dyn Fn(u64) -> RaftNode) -> [RaftNode; 2] {
     let (nodes, third) = ([start(1), start(2)], start(3));
-    wait_for(&third, "there is a cluster", |status| !status.leader.is_none());
+    for node in nodes.iter().chain([&third]) {
+        wait_for(node, "it belongs to the cluster", |status| status.applied_index.0 > 0);
+    }
     third.shutdown().unwrap();
     nodes
 }
@@ -102,11 +128,10 @@ fn files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
 fn with_snapshots(keys: u32) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path(), 100).unwrap();
-    for at in (0..keys).step_by(20) {
-        write(&node, at..at + 20);
-    }
-    wait_for(&node, "two snapshots, and none under way", |status| {
-        status.counters.snapshots_taken >= 2 && status.snapshots.taking.is_none()
+    write_in_step(&node, &node, keys);
+    // A shutdown would cancel the removal of the third newest.
+    wait_for(&node, "two snapshots, and the older ones are removed", |status| {
+        status.counters.snapshots_taken >= 2 && files(&dir.path().join("snapshots"), ".snap").len() <= 2
     });
     node.shutdown().unwrap();
     dir
@@ -241,6 +266,7 @@ fn a_follower_behind_the_log_receives_a_snapshot() {
     for at in (0..1000).step_by(20) {
         write(&nodes[0], at..at + 20);
     }
+    wait_for_short_logs(&nodes);
     let late = start(3);
     let status = wait_for(&late, "it has the snapshot", |status| status.counters.snapshots_installed > 0);
     assert!(status.first_index.0 > 1);
@@ -264,9 +290,7 @@ fn a_node_with_damaged_files_is_repaired_from_the_others() {
             builder.network(move |inlet| Ok(network.join(NodeId(id), inlet))).start().unwrap()
         };
         let (nodes, third) = ([start(1), start(2)], start(3));
-        for at in (0..1000).step_by(20) {
-            write(&nodes[0], at..at + 20);
-        }
+        write_in_step(&nodes[0], &third, 1000);
         wait_for(&third, "it has applied all", |status| {
             status.applied_index.0 >= 1000 && status.counters.snapshots_taken >= 2
         });
@@ -313,15 +337,9 @@ fn the_sandboxed_core_takes_sends_installs_and_reads_snapshots() {
         builder.network(move |inlet| Ok(network.join(id.into(), inlet))).start().unwrap()
     };
     let nodes = bootstrapped(&start);
-    for at in (0..600).step_by(20) {
-        write(&nodes[0], at..at + 20);
-    }
-    // The node takes snapshots on its own, and one may still be in progress.
-    wait_for(&nodes[1], "it has applied all, and no snapshot is due", |status| {
-        let latest = status.snapshots.latest.map_or(0, |latest| latest.index.0);
-        status.applied_index.0 > 600 && status.snapshots.taking.is_none() && status.applied_index.0 - latest < 100
-    });
+    write_in_step(&nodes[0], &nodes[1], 600);
     pollster::block_on(nodes[1].handle().take_snapshot()).unwrap();
+    wait_for_short_logs(&nodes);
     let late = start(3);
     wait_for(&late, "it has the snapshot", |status| status.counters.snapshots_installed > 0);
     assert_eq!(count(&late), 600);

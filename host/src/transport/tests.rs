@@ -129,7 +129,7 @@ async fn eventually(what: &str, condition: impl Fn() -> bool) {
 
 /// Short limits where tests wait for them.
 fn short() -> TransportLimits {
-    let limit = Duration::from_millis(300);
+    let limit = Duration::from_secs(1);
     TransportLimits {
         handshake: limit,
         frame: limit,

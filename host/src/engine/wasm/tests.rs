@@ -131,10 +131,10 @@ fn memory_is_limited() {
 
 #[test]
 fn time_in_the_state_machine_does_not_count_against_the_guest() {
-    let limits = SandboxLimits { call_deadline: Duration::from_millis(100), ..SandboxLimits::default() };
+    let limits = SandboxLimits { call_deadline: Duration::from_secs(1), ..SandboxLimits::default() };
     let mut engine = engine(limits, ClockAndRandom::system());
     engine.start().expect("it starts");
-    engine.driver().slowness = Duration::from_millis(700);
+    engine.driver().slowness = Duration::from_secs(3);
     settle(&mut engine, vec![proposal(7, b"x=1".to_vec())], |driver| driver.applied == [b"x=1"]);
     assert!(engine.status().is_ok(), "the instance lives on");
 }

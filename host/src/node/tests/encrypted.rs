@@ -111,20 +111,19 @@ fn a_node_with_a_diverged_log_stops_and_keeps_its_data() {
             term
         };
         go_on("original", &[1, 2, 3], 1);
-        copy(&dir.path().join("original"), &dir.path().join("one"));
-        let term = go_on("one", &[1, 2], 100);
-        // An extra election may result in another term, in which case the logs don't conflict at
-        // the same position.
-        let other = (0..30).map(|round| format!("other {round}")).find(|other| {
+        // An extra election in either copy may result in another term, in which case the logs don't
+        // conflict at the same position.
+        let worlds = (0..30).map(|round| (format!("one {round}"), format!("other {round}"))).find(|(one, other)| {
+            copy(&dir.path().join("original"), &dir.path().join(one));
             copy(&dir.path().join("original"), &dir.path().join(other));
-            go_on(other, &[1, 3], 200) == term
+            go_on(one, &[1, 2], 100) == go_on(other, &[1, 3], 200)
         });
-        let other = other.expect("most elections take one term");
+        let (one, other) = worlds.expect("most elections take one term");
 
         let (network, registries) = (MemoryNetwork::default(), [(); 3].map(|()| Registry::new()));
         let meet =
             |world: &str, id: u64| start(world, id, &network, &registries[usize::try_from(id).expect("small") - 1]);
-        let nodes = [meet("one", 1), meet("one", 2), meet(&other, 3)];
+        let nodes = [meet(&one, 1), meet(&one, 2), meet(&other, 3)];
         let end = Instant::now() + Duration::from_secs(20);
         while !nodes.iter().any(|node| *node.ended().borrow()) {
             assert!(Instant::now() < end, "nobody has noticed in 20 s");
@@ -139,6 +138,6 @@ fn a_node_with_a_diverged_log_stops_and_keeps_its_data() {
             said.contains("logs differ at entry") && said.contains("This node has stopped, and nothing was cut"),
             "{errors:?}"
         );
-        go_on("one", &[1, 2], 101); // their data is still there
+        go_on(&one, &[1, 2], 101); // their data is still there
     }
 }

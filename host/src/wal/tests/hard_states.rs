@@ -125,7 +125,9 @@ fn votes_need_no_disk_space() {
         }
         disk.set_full(true);
         submit(&writer, 3, Operation::Append { first: LogIndex(1), count: 1, entries: vec![7; bytes] });
-        let Ok(report) = reports.recv_timeout(Duration::from_millis(100)) else { break };
+        // The first entries must fit. A later one that gets no report waits for space.
+        let patience = if accepted > 5 { Duration::from_millis(100) } else { Duration::from_secs(10) };
+        let Ok(report) = reports.recv_timeout(patience) else { break };
         assert_eq!(report.unwrap(), Ticket(3));
         accepted += 1;
         for n in 4..=8 {

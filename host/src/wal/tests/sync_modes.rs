@@ -214,7 +214,7 @@ fn a_batch_is_written_after_its_delay() {
         submit(&writer, n * 1000);
         let mut later = n * 1000;
         // These submissions would delay the report if the wait were counted from the last one.
-        let reported = loop {
+        let mut reported = loop {
             match reports.recv_timeout(Duration::from_millis(20)) {
                 Ok(report) => break report.expect("nothing fails").0,
                 Err(_) => assert!(began.elapsed() < SOON, "it waits for the last"),
@@ -227,7 +227,9 @@ fn a_batch_is_written_after_its_delay() {
             "{reported} after {:?}",
             began.elapsed()
         );
-        while reports.recv_timeout(Duration::from_millis(500)).is_ok() {}
+        while reported < later {
+            reported = next(&reports);
+        }
     }
 }
 
