@@ -10,9 +10,28 @@ use crate::{Condition, Database, Expiry, KeyValue, Query, Reply};
 
 const KEYS: i64 = 1_000_000;
 
-/// Measures the longest single step: a write, an advance of time, or a query.
+const STALL: Duration = Duration::from_millis(20);
+
 #[test]
 fn a_million_keys_that_expire_together_cause_no_stall() {
+    let mut steps = times_of_steps();
+    // A pause of a virtual machine counts as processor time of some step. A stall of the map
+    // delays the same step in each run.
+    if steps.iter().any(|step| *step >= STALL) {
+        steps = steps.into_iter().zip(times_of_steps()).map(|(first, second)| first.min(second)).collect();
+    }
+    steps.sort_unstable_by(|a, b| b.cmp(a));
+    println!(
+        "{} steps, {:?} together; the longest took {:?}",
+        steps.len(),
+        steps.iter().sum::<Duration>(),
+        &steps[..3]
+    );
+    assert!(steps[0] < STALL, "{:?}", &steps[..10]);
+}
+
+/// Lets the keys expire, and measures each step: a write, an advance of time, or a query.
+fn times_of_steps() -> Vec<Duration> {
     let mut map = KeyValue::new();
     let mut index = 0;
     let mut apply = |map: &mut KeyValue, now: u64, command: &Write<'_>| {
@@ -55,15 +74,8 @@ fn a_million_keys_that_expire_together_cause_no_stall() {
         now += 10;
         assert!(steps.len() < 5000, "it never ends");
     }
-    steps.sort_unstable_by(|a, b| b.cmp(a));
-    println!(
-        "{} steps, {:?} together; the longest took {:?}",
-        steps.len(),
-        steps.iter().sum::<Duration>(),
-        &steps[..3]
-    );
-    assert!(steps[0] < Duration::from_millis(20), "{:?}", &steps[..10]);
     assert_eq!(map.wake_at(), None);
+    steps
 }
 
 /// Measures this thread's CPU time if the system reports it, since other tests run concurrently.
