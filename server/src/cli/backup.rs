@@ -52,7 +52,7 @@ pub struct BackupOptions {
     #[arg(long, value_name = "FILE", value_parser = path)]
     to: PathBuf,
     /// Admin addresses of the cluster: the first node that can provides the backup
-    #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
     #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     /// Credentials.

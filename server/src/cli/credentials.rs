@@ -44,12 +44,22 @@ pub(super) fn default_admin() -> Vec<String> {
 /// An address of `--admin`. It may be the URL of a node's page, as a browser shows it.
 pub(super) fn admin_address(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
-    let address = text.strip_prefix("http://").unwrap_or(text);
-    if address.contains("://") {
+    match text.split_once("://") {
+        None => Ok(text.trim_end_matches('/').to_owned()),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => {
+            Ok(rest.split(['/', '?', '#']).next().unwrap_or(rest).to_owned())
+        }
         // Whether TLS is used depends on `--ca`. Ignoring `https://` could send a password without it.
-        return Err("expected HOST:PORT, such as 10.0.0.4:8091. For TLS, leave out https://, and add --ca FILE.pem");
+        Some(_) => Err("expected HOST:PORT, such as 10.0.0.4:8091. For TLS, leave out https://, and add --ca FILE.pem"),
     }
-    Ok(address.trim_end_matches('/').to_owned())
+}
+
+/// The addresses of `--admin`, without the empty one after a trailing comma.
+pub(super) fn without_trailing_comma(admin: &[String]) -> &[String] {
+    match admin {
+        [addresses @ .., last] if last.is_empty() && !addresses.is_empty() => addresses,
+        addresses => addresses,
+    }
 }
 
 /// An environment variable.

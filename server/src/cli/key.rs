@@ -36,7 +36,7 @@ pub enum KeyCommands {
         #[command(flatten)]
         source: KeySource,
         /// The nodes' admin addresses
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', required_unless_present_any = SOURCES)]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', required_unless_present_any = SOURCES)]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials for --admin.
@@ -50,7 +50,7 @@ pub enum KeyCommands {
         #[arg(long, value_name = "NUMBER")]
         version: Option<u32>,
         /// The nodes' admin addresses: the leader's has to be among them
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.

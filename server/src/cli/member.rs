@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
     /// The nodes' admin addresses. A change needs the leader's
-    #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
     #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     /// Credentials.

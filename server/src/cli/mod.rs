@@ -80,7 +80,7 @@ enum Command {
     /// Shows the status of all nodes
     Status {
         /// The nodes' admin addresses
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Prints JSON
@@ -93,7 +93,7 @@ enum Command {
     /// Shows the status of all nodes, updated each second
     Top {
         /// Admin addresses of one or more nodes
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
@@ -109,7 +109,7 @@ enum Command {
         #[arg(long, value_name = "ID")]
         to: Option<u64>,
         /// The nodes' admin addresses
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use ureq::Agent;
 
 use super::Advice;
+use super::credentials::without_trailing_comma;
 pub(super) use super::credentials::{agent, url};
 use crate::admin::{ClusterView, StatusView};
 
@@ -69,7 +70,7 @@ struct NoLeader {
 /// most 4 s.
 pub(super) fn ask_all(admin: &[String]) -> Vec<NodeAnswer> {
     let agent = agent(PATIENCE);
-    let mut answers = ask_each(&agent, admin);
+    let mut answers = ask_each(&agent, without_trailing_comma(admin));
     let others = others(&answers);
     answers.extend(ask_each(&agent, &others));
     answers
@@ -91,7 +92,7 @@ fn others(answers: &[NodeAnswer]) -> Vec<String> {
 /// No node answers.
 pub(super) fn cluster_of(admin: &[String]) -> Result<ClusterView> {
     let (agent, mut reasons) = (agent(PATIENCE), Vec::new());
-    for address in admin {
+    for address in without_trailing_comma(admin) {
         match get(&agent, address, "cluster") {
             Ok(cluster) => return Ok(cluster),
             Err(reason) => reasons.push(format!("{address}: {reason}")),
@@ -182,7 +183,8 @@ fn nobody_answered(reasons: &[String]) -> anyhow::Error {
     anyhow!("no node answered ({})", reasons.join("; ")).context(advice)
 }
 
-fn failures(answers: &[NodeAnswer]) -> impl Iterator<Item = String> {
+/// The addresses that did not answer, each with its error.
+pub(super) fn failures(answers: &[NodeAnswer]) -> impl Iterator<Item = String> {
     answers.iter().filter_map(|answer| match &answer.outcome {
         NodeOutcome::Failure { error } => Some(format!("{}: {error}", answer.admin)),
         NodeOutcome::Status(_) => None,

@@ -66,7 +66,7 @@ pub enum SnapshotCommand {
     /// Makes nodes take a snapshot now
     Create {
         /// The nodes' admin addresses
-        #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+        #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,
         /// Credentials.
@@ -85,6 +85,7 @@ pub fn command(command: &SnapshotCommand) -> Result<ExitCode> {
         SnapshotCommand::Verify { dir, keys } => verify(dir, keys),
         SnapshotCommand::Inspect { path, keys, cluster } => inspect::inspect(path, keys, cluster),
         SnapshotCommand::Create { admin, access } => {
+            let admin = credentials::without_trailing_comma(admin);
             admin.iter().try_for_each(|admin| create(admin, access)).map(|()| ExitCode::SUCCESS)
         }
     }

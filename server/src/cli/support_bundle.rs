@@ -29,7 +29,7 @@ pub struct SupportBundleOptions {
     #[arg(long, value_name = "FILE", value_parser = path, default_value = "ukehi-support.json")]
     to: PathBuf,
     /// Admin addresses of one or more nodes
-    #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
     #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     /// Credentials.

@@ -76,7 +76,7 @@ enum AppCommand {
 #[derive(Args, Debug)]
 struct ClusterArgs {
     /// Admin addresses of one or more nodes
-    #[arg(long, value_name = "ADDR", value_delimiter = ',', default_values_t = credentials::default_admin())]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
     #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,
     #[command(flatten)]
