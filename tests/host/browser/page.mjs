@@ -44,8 +44,12 @@ console.log(`node ${first} leads, and writes are counted`);
 
 await mood('strained');
 await happened(`Node ${first} failed as the leader`);
-const second = await leader();
-assert.notEqual(second, first);
+// The failure may be shown before the election has ended.
+const successor = (old) => {
+  const id = /^Node (\d) leads$/.exec(document.getElementById('headline').textContent)?.[1];
+  return id !== old && id;
+};
+const second = await (await page.waitForFunction(successor, first, { timeout: 60_000 })).jsonValue();
 await page.screenshot({ path: `${pictures}/strained.png` });
 console.log(`node ${second} leads`);
 

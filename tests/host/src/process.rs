@@ -62,6 +62,7 @@ impl Processes {
         for id in 1..=count {
             cluster.restart(id);
         }
+        (1..=count).for_each(|id| cluster.ready(id));
         cluster.leader();
         cluster
     }
@@ -220,12 +221,13 @@ impl Processes {
         wait_until("the node is ready", || self.node(id).is_ready().then_some(()));
     }
 
-    /// Waits until all nodes have applied the same entries.
+    /// Waits until all nodes have the same entries, and have applied them all.
     pub fn settled(&self) {
         wait_until("all nodes agree on the commit index and have applied it", || {
             let statuses: Vec<_> = self.nodes.iter().map(Process::status).collect::<Option<_>>()?;
             let commit = statuses.first()?.commit;
-            statuses.iter().all(|status| status.commit == commit && status.applied == commit).then_some(())
+            // After a restart of all nodes, they agree on an old commit index until there is a leader.
+            statuses.iter().all(|status| [status.commit, status.applied, status.last] == [commit; 3]).then_some(())
         });
     }
 

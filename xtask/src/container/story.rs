@@ -127,6 +127,8 @@ fn restore_to_a_moment(machine: &Machine, pages: &Pages) -> Result<()> {
 /// A service without its key file says so, and is not restarted.
 fn missing_key(machine: &Machine) -> Result<()> {
     machine.run("/etc/ukehi", "mv log.keys copy.keys; ! systemctl start ukehi")?;
+    // The system's log gets the node's last words a moment after its end.
+    machine.run("/", "until journalctl -u ukehi -n 9 | grep -F 'does not exist'; do sleep 0.1; done")?;
     let log = machine.run("/", "systemctl show --property=NRestarts,ActiveState ukehi; journalctl -u ukehi -n 9")?;
     let expected = ["ActiveState=failed", "NRestarts=0", "`LoadCredential=log.keys:…` does not exist"];
     ensure!(expected.iter().all(|part| log.contains(part)), "expected {expected:?}, got {log}");
@@ -148,6 +150,8 @@ fn cluster(machines: &Machines, pages: &Pages) -> Result<()> {
         machine.run("/shared", &format!("mkdir {id}; cp {files} {id}"))?;
         machine.run(&copies, &pages.commands(block(2), &[("N=1", &format!("N={id}"))])?)?;
     }
+    // A service counts as started after 2 s, also if the first election takes longer.
+    await_status(first, "All 3 nodes are up")?;
     let said = first.run("/shared/certs", &pages.commands(block(3), &[])?)?;
     ensure!(said.contains("All 3 nodes are up") && said.ends_with("OK\n"), "the cluster says {said}");
     first.run("/shared/certs", &pages.commands(("backup.md", "Nightly backups", 2), &[])?)?;
@@ -179,18 +183,20 @@ fn cluster(machines: &Machines, pages: &Pages) -> Result<()> {
 /// A node that starts with another key is named, and what to do about it works.
 fn other_key(first: &Machine, last: &Machine) -> Result<()> {
     let restart = format!("systemctl stop ukehi; rm -r {DATA}");
-    let status = |expected| {
-        // It fails while a node has a problem.
-        let status = format!("(ukehi status --admin {CLUSTER} {OPERATOR} || true)");
-        first.run("/shared/certs", &format!("until {status} | grep -F '{expected}'; do sleep 0.1; done"))
-    };
     last.run(
         "/etc/ukehi",
         &format!("{restart}; mv log.keys right; ukehi key generate --out log.keys; systemctl start ukehi"),
     )?;
-    status("Node 3 has another key than node ")?;
+    await_status(first, "Node 3 has another key than node ")?;
     last.run("/etc/ukehi", &format!("{restart}; mv right log.keys; systemctl start ukehi"))?;
-    status("All 3 nodes are up")?;
+    await_status(first, "All 3 nodes are up")
+}
+
+/// Waits until the cluster's status has these words.
+fn await_status(machine: &Machine, expected: &str) -> Result<()> {
+    // It fails while a node has a problem.
+    let status = format!("(ukehi status --admin {CLUSTER} {OPERATOR} || true)");
+    machine.run("/shared/certs", &format!("until {status} | grep -F '{expected}'; do sleep 0.1; done"))?;
     Ok(())
 }
 

@@ -9,7 +9,8 @@ await redis.set('page:/', '<h1>Home</h1>', 'EX', 60);
 await redis.set('page:/news', '<h1>News</h1>', 'PX', 200, 'NX');
 assert.equal(await redis.set('page:/', 'another', 'NX'), null);
 assert((await redis.ttl('page:/')) > 50);
-await sleep(300);
+for (const end = Date.now() + 10_000; await redis.exists('page:/news'); await sleep(20))
+  assert(Date.now() < end, 'the page does not expire');
 assert.deepEqual(await redis.mget('page:/', 'page:/news'), ['<h1>Home</h1>', null]);
 
 const piped = await redis.pipeline().set('n', 1).incrby('n', 41).expire('n', 60).get('n').exec();

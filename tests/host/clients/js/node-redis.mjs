@@ -13,7 +13,8 @@ for (const RESP of [2, 3]) {
   assert((await client.ttl('page:/')) > 50);
   assert.equal(await client.getEx('page:/', { type: 'PERSIST' }), '<h1>Home</h1>');
   assert.equal(await client.ttl('page:/'), -1);
-  await sleep(300);
+  for (const end = Date.now() + 10_000; await client.exists('page:/news'); await sleep(20))
+    assert(Date.now() < end, 'the page does not expire');
   assert.deepEqual(await client.mGet(['page:/about', 'page:/news']), ['<h1>About</h1>', null]);
 
   const together = await client.multi().set('n', '1').incrBy('n', 41).expire('n', 60).ttl('n').exec();

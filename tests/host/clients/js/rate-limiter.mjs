@@ -12,16 +12,17 @@ const clients = {
 
 for (const [name, storeClient] of Object.entries(clients)) {
   const useRedisPackage = name === 'node-redis';
-  const limiter = new RateLimiterRedis({ storeClient, keyPrefix: name, points: 5, duration: 1, useRedisPackage });
+  const limiter = new RateLimiterRedis({ storeClient, keyPrefix: name, points: 5, duration: 3, useRedisPackage });
   const asked = await Promise.allSettled(Array.from({ length: 8 }, () => limiter.consume('10.0.0.1')));
   assert.equal(asked.filter(({ status }) => status === 'fulfilled').length, 5, name);
   const refused = asked.find(({ status }) => status === 'rejected').reason;
-  assert(refused.msBeforeNext > 0 && refused.msBeforeNext <= 1000, name);
+  assert(refused.msBeforeNext > 0 && refused.msBeforeNext <= 3000, name);
   assert.equal((await limiter.consume('10.0.0.2', 2)).remainingPoints, 3);
   assert.equal((await limiter.get('10.0.0.2')).consumedPoints, 2);
 
-  await sleep(1100);
-  assert.equal((await limiter.consume('10.0.0.1')).remainingPoints, 4, `${name}: a new second has begun`);
+  for (const end = Date.now() + 10_000; await limiter.get('10.0.0.1'); await sleep(20))
+    assert(Date.now() < end, 'the window does not end');
+  assert.equal((await limiter.consume('10.0.0.1')).remainingPoints, 4, `${name}: a new window has begun`);
   assert.equal((await limiter.reward('10.0.0.1')).consumedPoints, 0);
   await limiter.block('10.0.0.1', 30);
   await assert.rejects(limiter.consume('10.0.0.1'), (blocked) => blocked.msBeforeNext > 20_000);

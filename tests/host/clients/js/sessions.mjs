@@ -32,7 +32,9 @@ assert.deepEqual([await ada('/'), await bob('/')], ['Ada', 'Bob']);
 assert.equal(await store.length(), 2);
 await bob('/logout');
 assert.deepEqual([await ada('/'), await bob('/')], ['Ada', 'nobody']);
-await sleep(2200);
+// A visit would extend the session, so the store is asked.
+for (const end = Date.now() + 10_000; await store.length(); await sleep(20))
+  assert(Date.now() < end, 'the session does not expire');
 assert.equal(await ada('/'), 'nobody');
 server.close();
 server.closeAllConnections();

@@ -15,7 +15,10 @@ cache.set("page:/news", "<h1>News</h1>", px=300)
 assert 0 < cache.ttl("page:/") <= 60
 assert cache.getex("page:/", ex=600) == "<h1>Home</h1>"
 assert cache.ttl("page:/") > 60
-time.sleep(0.4)
+end = time.monotonic() + 10
+while cache.exists("page:/news"):
+    assert time.monotonic() < end, "the page does not expire"
+    time.sleep(0.02)
 assert cache.mget("page:/", "page:/news") == ["<h1>Home</h1>", None]
 
 # Whoever comes first fills in what is missing.

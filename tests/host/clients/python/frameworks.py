@@ -36,7 +36,10 @@ assert cache.touch("a", 600) and cache.ttl("a") > 60
 assert cache.persist("a") and cache.ttl("a") is None
 with cache.lock("nightly", timeout=10):
     assert cache.has_key("nightly")
-time.sleep(0.3)
+end = time.monotonic() + 10
+while cache.has_key("moment"):
+    assert time.monotonic() < end, "the value does not expire"
+    time.sleep(0.02)
 assert cache.get("moment") is None
 assert cache.delete_pattern("*") >= 4 and cache.get("a") is None
 

@@ -40,5 +40,9 @@ bob.get("/login/Bob")
 assert (ada.get("/").text, bob.get("/").text) == ("Ada", "Bob")
 bob.get("/logout")
 assert (ada.get("/").text, bob.get("/").text) == ("Ada", "nobody")
-time.sleep(2.2)
+# A visit would extend the session, so the store is asked.
+end = time.monotonic() + 10
+while app.config["SESSION_REDIS"].keys():
+    assert time.monotonic() < end, "the session does not expire"
+    time.sleep(0.02)
 assert ada.get("/").text == "nobody"
