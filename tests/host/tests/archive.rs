@@ -246,7 +246,7 @@ fn a_missing_or_full_archive_disk_costs_no_write() {
     write(0..1);
     back_up(&old, &backup);
     wait_until("the missing directory is noticed", || wait().filter(|wait| *wait > 1.0));
-    assert!(old.log(1).contains("Create the directory, or mount its disk"), "{}", old.log(1));
+    wait_until("the operator is told", || old.log(1).contains("Create the directory, or mount its disk").then_some(()));
 
     let Some(disk) = RamDisk::mount(&disk, 32) else { return skip("full archives", "this user may not mount any") };
     fs::create_dir(&archive).expect("a new directory");

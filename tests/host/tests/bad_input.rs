@@ -142,7 +142,8 @@ fn talk(address: SocketAddr, bytes: &[u8]) {
 
 #[test]
 fn garbage_on_any_port_does_not_affect_clients() {
-    let cluster = Processes::start(3);
+    // With the default timeout, a pause of a busy machine is enough for an election.
+    let cluster = Processes::start_with(3, &["--segment-size", "4MiB", "--election-timeout-min", "1s"]);
     let leader = cluster.leader();
     let term = cluster.node(leader).status().unwrap().term;
     let mut client = cluster.node(leader).connect();

@@ -3,7 +3,12 @@
 use amaters_cluster::engine::SandboxLimits;
 use amaters_cluster::snapshot::MemorySnapshots;
 use amaters_cluster::{Command, MemoryNetwork, MemoryPersistence, NodeState, RaftConfig, RaftError, RaftNode};
-use amaters_cluster_host_tests::process::wait_until;
+use amaters_cluster_host_tests::process::{PATIENCE, wait_until};
+
+/// Settings with which a request outlasts elections and long replays on a slow machine.
+fn patient(config: RaftConfig) -> RaftConfig {
+    RaftConfig { request_timeout: PATIENCE, ..config }
+}
 
 /// If the guest runs out of memory, a new instance replaces it, with all acknowledged data.
 #[test]
@@ -28,7 +33,7 @@ fn a_long_log_is_applied_after_a_restart() {
     let (journal, snapshots) = (MemoryPersistence::default(), MemorySnapshots::default());
     let start = || {
         let (journal, snapshots) = (journal.open(Box::new(drop)), snapshots.open(Box::new(drop)));
-        let builder = RaftNode::builder(RaftConfig::new(1, vec![1]))
+        let builder = RaftNode::builder(patient(RaftConfig::new(1, vec![1])))
             .storage(move |on_durable| Ok(Box::new(journal.open(on_durable))));
         builder.snapshots(move |on_report| Ok(Box::new(snapshots.open(on_report)))).start().expect("a node starts")
     };
@@ -66,7 +71,7 @@ fn a_stopped_leader_is_replaced() {
     let network = MemoryNetwork::default();
     let start = |id: u64| {
         let network = network.clone();
-        let builder = RaftNode::builder(RaftConfig::new(id, vec![1, 2, 3]));
+        let builder = RaftNode::builder(patient(RaftConfig::new(id, vec![1, 2, 3])));
         builder.network(move |inlet| Ok(network.join(id.into(), inlet))).start()
     };
     let mut nodes: Vec<RaftNode> = (1..=3).map(start).collect::<Result<_, _>>().expect("nodes start");

@@ -85,19 +85,31 @@ fn a_leader_replaces_an_unreadable_snapshot() {
     let mut cluster = cluster(&SMALL);
     let load = RunningWriters::start(cluster.nodes(), SIZE);
     let_them_write(&load, 100);
-    let (leader, away) = (cluster.leader(), cluster.leader() % 3 + 1);
-    let had = cluster.node(away).status().expect("it answers").last;
+    let away = cluster.leader() % 3 + 1;
     cluster.kill(away);
-    wait_until("the leader has let go of what the follower lacks", || {
-        cluster.node(leader).status().filter(|status| status.first > had + 1)
-    });
+    // Either of them may lead when the follower returns. It has no more entries than they have now.
+    let others = [away % 3 + 1, (away + 1) % 3 + 1];
+    let [one, other] = others.map(|id| wait_until("it answers", || cluster.node(id).status()).last);
+    let had = one.max(other);
+    for id in others {
+        wait_until("it has let go of what the follower lacks", || {
+            cluster.node(id).status().filter(|status| status.first > had + 1)
+        });
+    }
     let book = load.stop();
-    snapshots(&cluster.data_dir(leader)).iter().for_each(|path| make_unreadable(path));
+    for id in others {
+        let files = wait_until("its last snapshot is complete, and has replaced the oldest", || {
+            cluster.node(id).status().filter(|status| status.applied == status.last && !status.snapshot_under_way)?;
+            Some(snapshots(&cluster.data_dir(id))).filter(|files| files.len() <= 2)
+        });
+        files.iter().for_each(|path| make_unreadable(path));
+    }
     cluster.restart(away);
     cluster.settled();
     assert_eq!(book.lost_at(cluster.node(away)), Vec::<String>::new());
-    assert!(cluster.is_running(leader), "{}", cluster.log(leader));
-    assert!(cluster.log(leader).contains("can't be used any more"), "{}", cluster.log(leader));
+    let logs = others.map(|id| cluster.log(id)).concat();
+    assert!(others.iter().all(|id| cluster.is_running(*id)), "{logs}");
+    assert!(logs.contains("can't be used any more"), "{logs}");
 }
 
 #[test]

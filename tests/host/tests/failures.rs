@@ -70,11 +70,11 @@ fn a_killed_follower_is_reported_once_as_failed_and_once_as_recovered() {
     wait_until("the follower counts as failed", || {
         all(&cluster, &|observer| count(&cluster, observer, "failed") == 1.0)
     });
-    wait_until("it has been silent for long", || {
-        (count(&cluster, cluster.leader(), "silence_seconds") > 4.0).then_some(())
+    // After an election, the new leader's suspicion begins at 0.
+    wait_until("it has been silent for long, and is suspected", || {
+        let of_leader = |metric: &str| count(&cluster, cluster.leader(), metric);
+        (of_leader("silence_seconds") > 4.0 && of_leader("suspicion") > 8.0).then_some(())
     });
-    let suspicion = count(&cluster, cluster.leader(), "suspicion");
-    assert!(suspicion > 8.0, "{suspicion}");
     let reported = |cluster: &Processes, metric| {
         observers.iter().map(|observer| count(cluster, *observer, metric)).collect::<Vec<_>>()
     };

@@ -17,10 +17,12 @@ fn a_former_lock_holder_cannot_write_at_any_node() {
     };
     set(&cluster, other, "old", &old).expect("it holds the lock");
     cluster.kill(leader);
+    cluster.leader();
     let new = next(&cluster, other).expect("another leader gives one");
     assert!(new > old, "{new} is not greater than {old}, as text");
     set(&cluster, other, "new", &new).expect("it holds the lock now");
     cluster.restart(leader);
+    cluster.ready(leader);
     for id in 1..=3 {
         let error = set(&cluster, id, "late", &old).expect_err("it was replaced");
         assert_eq!(error.code(), Some("FENCED"), "{error}");
