@@ -78,6 +78,8 @@ test('a node in a browser writes, leads, and recovers after a reload', {
     );
 
   await start();
+  // A write that waits for the cluster to start can time out, still be applied, and count twice when repeated.
+  await until('the cluster has started', async () => (await ask('read')).value === 0);
   assert.equal(await until('a write of the browser', async () => (await ask('add', 5)).value), 5);
   assert.equal(await until('a write elsewhere', async () => (await members[0].ask('add', 2)).value), 7);
   await until('the browser leads', async () => {

@@ -125,7 +125,13 @@ test('a node is added, becomes leader, and is removed', async () => {
   const leader = await until('a leader', () => [one, two].find((node) => node.isLeader));
   await leader.propose('a');
   const three = await start(3, []);
-  await leader.addVoter(3);
+  await until('node 3 is added', () =>
+    leader.addVoter(3).then(
+      () => true,
+      (error) => assert(error.isRetryable, error), // a new leader first compares the states
+    ),
+  );
+  await until('node 3 knows that it votes', () => three.members.some(({ id, role }) => id === 3 && role === 'voter'));
   assert.deepEqual(
     three.members.map(({ id, role }) => [id, role]),
     [
@@ -134,13 +140,23 @@ test('a node is added, becomes leader, and is removed', async () => {
       [3, 'voter'],
     ],
   );
-  await leader.transfer(3);
-  await until('node 3 knows that it leads', () => three.isLeader);
+  await until('node 3 knows that it leads', async () => {
+    // A transfer has only an election timeout, which a pause of this process can take.
+    await [one, two]
+      .find((node) => node.isLeader)
+      ?.transfer(3)
+      .catch(ignoreLateTransfer);
+    return three.isLeader;
+  });
   await three.stop();
   const { index } = await one.propose('b');
   assert(index > 1);
   await Promise.all([one.stop(), two.stop()]);
 });
+
+function ignoreLateTransfer(error) {
+  if (!['transfer-failed', 'target-silent', 'not-leader'].includes(error.reason)) throw error;
+}
 
 /** A state machine that stores all commands. */
 function list() {

@@ -87,7 +87,8 @@ test('a node whose sync fails ends, and says why and what to do', async (t) => {
   const disk = await failingDisk(t);
   const stateMachine = { apply() {}, save: () => '', load() {} };
   const node = await RaftNode.start({ id: 1, storage: await openDirectory(directory(t)), stateMachine, log() {} });
-  await node.propose('x');
+  await node.propose('w');
+  await node.propose('x'); // it waits for the sync of the cluster's id, so the next sync is that of the journal
   disk.fails = true;
   await assert.rejects(node.propose('y'), /the node has ended: .*EIO.*Check the disk, then start the node again/);
   assert.match((await node.ended).message, /Check the disk/);

@@ -50,9 +50,11 @@ test('the map implements Redis commands, and recovers after a restart', async ()
     await assert.rejects(call, expected);
   }
 
+  const start = Date.now();
   assert.equal(await map.set('lock', 'mine', { expiresIn: 300 }), true);
   const left = await map.pttl('lock');
-  assert(left > 0 && left <= 300, `${left} ms`);
+  const passed = 1.1 * (Date.now() - start); // the log's time may run faster by a tenth
+  assert((left > 0 || passed >= 300) && left <= 300, `${left} ms are left after ${passed} ms`);
   assert.deepEqual([await map.pttl('motto'), await map.pttl('nothing')], [-1, -2]);
   await sleep(500);
   assert.equal(await map.get('lock'), undefined);

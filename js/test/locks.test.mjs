@@ -168,7 +168,7 @@ test('watchers get each change in order, on all nodes', async (t) => {
   await maps[0].set('user:0', 'before');
   const [keys, prefix] = [await maps[1].watch(['a', 'b']), await maps[2].watch('user:', { prefix: true })];
   await maps[0].set('user:1', 'x');
-  await maps[0].set('a', '1', { expiresIn: 200 });
+  await maps[0].set('a', '1', { expiresIn: 60_000 });
   await maps[0].mset([
     ['b', '2'],
     ['c', '3'],
@@ -177,6 +177,7 @@ test('watchers get each change in order, on all nodes', async (t) => {
   await maps[0].append('user:1', 'z');
   await maps[0].pexpire('user:2', 60_000);
   await maps[0].del('user:1', 'c');
+  await maps[0].pexpire('a', 200); // last, so that it expires after all other changes
   const take = async (changes, count) => {
     const found = [];
     for await (const { key, value, index } of changes) {

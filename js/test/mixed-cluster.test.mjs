@@ -78,6 +78,14 @@ class Native {
     });
   }
 
+  /** The answer to a read. A node that has just started, or knows no leader, answers with errors at first. */
+  read(command) {
+    return until(command, async () => {
+      const answer = await this.ask(command);
+      return !answer?.startsWith('-') && answer;
+    });
+  }
+
   /** Transfers the leadership. */
   transfer(to) {
     const [host, port] = this.admin.split(':');
@@ -93,6 +101,15 @@ class Native {
       question.on('error', () => resolve(false)).end();
     });
   }
+}
+
+/** The value of a call, once the node in JavaScript does not reject it. */
+async function resultOf(member, ...call) {
+  const { value } = await until(call.join(' '), async () => {
+    const answer = await member.ask(...call);
+    return !answer.error && answer;
+  });
+  return value;
 }
 
 /** The files of a certificate that `ukehi cert create` has created. */
@@ -168,14 +185,11 @@ describe('clusters of native nodes and others, side by side', { concurrency: 2 }
       await write(1);
       native[0].start();
       await until('the first node is back', async () => (await native[0].ask('PING')) === '+PONG');
-      assert.equal(
-        (await until('a write in JavaScript', async () => await member.ask('set', 'from', 'JavaScript'))).value,
-        true,
-      );
-      for (const node of native) assert.equal(await until('a read', () => node.ask('STRLEN from')), ':10');
+      assert.equal(await resultOf(member, 'set', 'from', 'JavaScript'), true);
+      for (const node of native) assert.equal(await node.read('STRLEN from'), ':10');
       for (const key of written) {
-        for (const node of native) assert.equal(await until(key, () => node.ask(`EXISTS ${key}`)), ':1', key);
-        assert.equal((await member.ask('get', key)).value, '1', key);
+        for (const node of native) assert.equal(await node.read(`EXISTS ${key}`), ':1', key);
+        assert.equal(await resultOf(member, 'get', key), '1', key);
       }
     });
   }
@@ -209,16 +223,7 @@ describe('clusters of native nodes and others, side by side', { concurrency: 2 }
       return status?.counters.snapshotsInstalled && !status.returning && status;
     });
     assert(back.counters.snapshotsInstalled > 0);
-    for (const name of ['first', 'native-0', 'native-59'])
-      assert.equal(
-        (
-          await until(name, async () => {
-            const got = await member.ask('get', name);
-            return got.error ? undefined : got;
-          })
-        ).value,
-        '1',
-      );
+    for (const name of ['first', 'native-0', 'native-59']) assert.equal(await resultOf(member, 'get', name), '1');
 
     await until('node 3 leads', async () => {
       const { value: status } = await member.ask('status');
@@ -227,9 +232,9 @@ describe('clusters of native nodes and others, side by side', { concurrency: 2 }
     await loseDisk(native[0], 1);
     for (let at = 0; at < 60; at++)
       await until('a write', async () => (await member.ask('set', `js-${at}`, '1')).value);
-    assert((await member.ask('status')).value.firstIndex > 60, 'its log reaches back to a snapshot alone');
+    await until('its log begins after a snapshot', async () => (await resultOf(member, 'status')).firstIndex > 60);
     native[0].start();
     for (const name of ['first', 'native-0', 'js-0', 'js-59'])
-      assert.equal(await until(name, () => native[0].ask(`EXISTS ${name}`)), ':1', name);
+      assert.equal(await native[0].read(`EXISTS ${name}`), ':1', name);
   });
 });

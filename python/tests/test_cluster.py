@@ -41,13 +41,18 @@ class Cluster(unittest.TestCase):
         path, peers = directory(self), addresses(3)
         members = {id: Member(self, id=id, peers=peers, data_dir=f"{path}/{id}") for id in peers}
         until("a leader", lambda: members[1].ask("leader"))
+
+        def other_leader() -> int:
+            """The leader, or 0 while there is none or node 1 leads. A transfer may fail, and is then repeated."""
+            leader: int | None = members[1].ask("leader")
+            if leader == 1:
+                members[1].ask("transfer")
+                return 0
+            return leader or 0
+
         for number in range(1, 61):
             if number % 20 == 0:
-                leader = until("a leader", lambda: members[1].ask("leader"))
-                if leader == 1:
-                    members[1].ask("transfer")
-                    leader = until("another leader", lambda: members[1].ask("leader") not in (None, 1))
-                    leader = members[1].ask("leader") or 2
+                leader = until("another node leads", other_leader)
                 members[leader].kill()
                 self.assertEqual(members[1].ask("visit-once", "Ada"), str(number))
                 members[leader].start()

@@ -20,6 +20,7 @@ class FailingDisks(unittest.TestCase):
         node = RaftNode(id=1, state_machine=Visits(), data_dir=path, on_failure=failures.append)
         with node:
             node.propose("Ada")
+            node.propose("Max")  # it waits for the sync of the cluster's id, so the next sync is that of the journal
             error = OSError(errno.EIO, "Input/output error")
             with unittest.mock.patch("os.fdatasync", side_effect=error) as sync:
                 reason = "the node has ended: .*Input/output error.*Check the disk, then start the node again"

@@ -43,9 +43,13 @@ class Commands(unittest.TestCase):
 
     def test_keys_expire(self) -> None:
         with KeyValue(id=1, data_dir=None) as map:
+            start = time.monotonic()
             map.set("short", "x", expires_in=0.2)
             map.set("long", "x", expires_in=60)
-            self.assertTrue(0 < map.ttl("short") <= 0.2 and 59 < map.ttl("long") <= 60)
+            short, long = map.ttl("short"), map.ttl("long")
+            passed = 1.1 * (time.monotonic() - start)  # the cluster's time may run a tenth faster
+            self.assertTrue((short > 0 or passed >= 0.2) and short <= 0.2, f"{short} s are left after {passed} s")
+            self.assertTrue(min(59, 60 - passed) < long <= 60, f"{long} s are left after {passed} s")
             self.assertEqual((map.persist("long"), map.ttl("long"), map.ttl("none")), (True, -1, -2))
             self.assertEqual((map.expire("long", 60), map.expire("none", 60)), (True, False))
             until("the key has expired", lambda: map.get("short") is None)

@@ -51,6 +51,15 @@ class Native:
         except OSError:
             return None
 
+    def read(self, command: str) -> str | None:
+        """The answer to a read. A node that has just started, or knows no leader, answers with errors at first."""
+
+        def attempt() -> str | None:
+            answer = self.ask(command)
+            return None if answer and answer.startswith("-") else answer
+
+        return until(command, attempt)
+
 
 @unittest.skipUnless(UKEHI, "the program `ukehi` is not there: `cargo build --release` makes it")
 class MixedClusters(unittest.TestCase):
@@ -90,7 +99,7 @@ class MixedClusters(unittest.TestCase):
         write(one)
         two.start()
         for node in (one, two):
-            self.assertEqual(until("a read", lambda node=node: node.ask("STRLEN from")), ":6")  # type: ignore[misc]
+            self.assertEqual(node.read("STRLEN from"), ":6")
         for key in written:
             self.assertEqual(until(key, lambda key=key: member.ask("get", key)), "1")  # type: ignore[misc]
 

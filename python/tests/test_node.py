@@ -189,12 +189,11 @@ class AsyncNodes(unittest.IsolatedAsyncioTestCase):
             await one.propose("Ada")
             await one.add_voter(2, peers[2])
             self.assertEqual(await two.read(lambda: dict(visits[2].counts)), {"Ada": 1})
-            await one.transfer(2)
-            await until_async("node 2 leads", lambda: is_leader(two))
+            await until_async("node 2 leads", lambda: has_taken_over(two, one))
             self.assertEqual((await two.propose("Ada")).result, b"2")
             with self.assertRaisesRegex(RejectedError, r"not-leader: .*Ask the leader \(node 2 leads\)"):
                 await one.remove(2)
-            await two.remove(1)
+            await until_async("node 1 is removed", lambda: has_removed(two, 1))
             await until_async("node 1 is no member", lambda: is_alone(two))
             self.assertIn(2, leaders)
 
@@ -209,5 +208,23 @@ async def is_alone(node: AsyncRaftNode) -> bool:
     return len(node.members) == 1
 
 
-async def is_leader(node: AsyncRaftNode) -> bool:
-    return node.is_leader
+async def has_taken_over(successor: AsyncRaftNode, leader: AsyncRaftNode) -> bool:
+    """Asks for a transfer. It has only an election timeout, which a pause of a thread can take."""
+    try:
+        if leader.is_leader:
+            await leader.transfer(successor.id)
+    except RejectedError as error:
+        if error.reason not in ("transfer-failed", "target-silent", "not-leader"):
+            raise
+    return successor.is_leader and leader.leader == successor.id
+
+
+async def has_removed(leader: AsyncRaftNode, id: int) -> bool:
+    """Asks for a removal, which a new leader refuses until it has compared the states."""
+    try:
+        await leader.remove(id)
+    except RejectedError as error:
+        if not error.is_retryable:
+            raise
+        return False
+    return True
