@@ -49,15 +49,21 @@ fn expect_silence(client: &mut TcpStream) {
 #[test]
 fn a_request_is_answered_once_it_is_durable_at_a_majority() {
     let mut disks: Vec<Sender<()>> = Vec::new();
+    let (begin, begun) = channel();
     let nodes = start(|| {
-        let (permit, permits) = channel();
+        let ((permit, permits), begin) = (channel(), begin.clone());
         disks.push(permit);
-        move |_: &[u8]| permits.recv().map_err(io::Error::other)
+        move |_: &[u8]| {
+            begin.send(()).map_err(io::Error::other)?;
+            permits.recv().map_err(io::Error::other)
+        }
     });
     let finish_write = |disk: usize| disks[disk % 3].send(()).expect("the disk is in use");
     for (number, node) in nodes.into_iter().enumerate() {
         let mut client = connect(node);
         client.write_all(REQUEST).expect("the node takes requests");
+        // A disk that lags would write this request together with the next one.
+        (0..3).for_each(|_| begun.recv_timeout(PATIENCE).expect("each disk begins to write"));
         expect_silence(&mut client);
         finish_write(number);
         expect_silence(&mut client);
@@ -91,8 +97,11 @@ fn all_writes_of_the_load_are_measured() {
     let load = Load { clients: 7, pipeline: 3, value: 10_000, keys: 10 };
     let mut clients = ClosedLoop::connect(&nodes, &load).expect("all nodes accept clients");
     for _ in 0..2 {
-        let latencies = clients.run(Duration::from_millis(200)).expect("all answers are OK");
-        assert!(latencies.len() > 100, "only {} writes", latencies.len());
+        let mut measured = 0;
+        wait_until("more than 100 writes are measured", || {
+            measured += clients.run(Duration::from_millis(200)).expect("all answers are OK").len();
+            (measured > 100).then_some(())
+        });
     }
 }
 

@@ -26,8 +26,10 @@ fn h60_all_three_disks_can_be_replaced_in_turn_without_loss() {
         });
     }
     for node in cluster.nodes() {
-        let roles: Vec<_> = node.status().expect("it runs").members.iter().map(|it| it.role.to_string()).collect();
-        assert_eq!(roles, ["voter"; 3], "as node {} sees it", node.id);
+        wait_until(&format!("node {} sees three voters", node.id), || {
+            let roles: Vec<_> = node.status()?.members.iter().map(|it| it.role.to_string()).collect();
+            (roles == ["voter"; 3]).then_some(())
+        });
         for round in 0..4 {
             let found: Option<usize> = node.connect().get(format!("before {round}")).expect("it answers");
             assert_eq!(found, Some(round), "at node {}", node.id);

@@ -187,8 +187,10 @@ fn monitoring_sees_that_the_log_of_a_node_differs() {
     wait_until("the node reports it", || {
         (cluster.node(1).metric("amaters_cluster_divergences_total")? > 0.0).then_some(())
     });
+    wait_until("it has ended its work", || cluster.log(1).contains("the admin port stays open").then_some(()));
     assert!(cluster.log(1).contains("ALARM"));
-    assert!(!cluster.node(1).is_ready() && cluster.node(1).try_connect().is_none(), "clients use other nodes");
+    wait_until("clients use other nodes", || cluster.node(1).try_connect().is_none().then_some(()));
+    assert!(cluster.node(1).metrics().is_some() && !cluster.node(1).is_ready(), "only monitoring is served");
     let (exit, time) = cluster.stop(1);
     assert_eq!(exit.code(), Some(3), "a restart does not help");
     assert!(time < Duration::from_secs(5), "it took {time:?}");

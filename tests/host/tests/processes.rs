@@ -5,10 +5,14 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use amaters_cluster_host_tests::counting_clients::CountingClients;
 use amaters_cluster_host_tests::external_programs::skip;
 use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, ukehi, wait_until};
 use redis::{Commands, ConnectionLike};
 use rustix::process::Signal;
+
+/// Flags for tests that need the same leader throughout: a short stall causes no election.
+const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
 
 #[test]
 fn any_node_serves_any_client() {
@@ -81,6 +85,11 @@ fn with_writers(cluster: &mut Processes, disturb: impl FnOnce(&mut Processes)) -
                 (id, scope.spawn(move || count_up(&node, &format!("count-{id}"), stop)))
             })
             .collect();
+        for node in cluster.nodes() {
+            // A writer only sends its second write when the first one has been answered.
+            let count = || node.try_connect()?.get::<_, u64>(format!("count-{}", node.id)).ok();
+            wait_until("the writer has begun", || count().filter(|count| *count > 1));
+        }
         disturb(cluster);
         stop.store(true, Ordering::Relaxed);
         writers
@@ -114,10 +123,12 @@ fn a_killed_leader_loses_nothing() {
         let other = leader % 3 + 1;
         let_them_write(cluster, other, 200);
         let mut client = cluster.node(other).connect();
+        let probe = CountingClients::start(&[], 0); // only measures how long the machine stands still
         cluster.kill(leader);
         let killed = Instant::now();
         let _: () = client.set("after", "the leader").expect("another node takes writes");
-        assert!(killed.elapsed() < Duration::from_secs(1), "it took {:?}", killed.elapsed());
+        let (took, standstill) = (killed.elapsed(), probe.stop().standstill);
+        assert!(took < Duration::from_secs(1) + standstill, "it took {took:?}, with a standstill of {standstill:?}");
         let_them_write(cluster, other, 200);
         cluster.restart(leader);
     });
@@ -187,12 +198,13 @@ fn a_node_stops_cleanly_when_asked() {
 
 #[test]
 fn a_transfer_under_load_loses_nothing() {
-    let mut cluster = Processes::start(3);
+    let mut cluster = Processes::start_with(3, &STEADY);
     let tallies = with_writers(&mut cluster, |cluster| {
         let admin = cluster.nodes().iter().map(|node| node.admin.to_string()).collect::<Vec<_>>().join(",");
-        for to in [2, 3, 1, 2] {
+        for _ in 0..4 {
             let_them_write(cluster, 1, 100);
             let before = cluster.leader();
+            let to = before % 3 + 1;
             let output =
                 ukehi().args(["transfer", "--admin", &admin, "--to", &to.to_string()]).output().expect("ukehi runs");
             let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -209,7 +221,7 @@ fn a_transfer_under_load_loses_nothing() {
 
 #[test]
 fn a_stopping_leader_transfers_leadership() {
-    let mut cluster = Processes::start(3);
+    let mut cluster = Processes::start_with(3, &STEADY);
     let leader = cluster.leader();
     let term = cluster.node(leader).status().expect("it answers").term;
     let other = leader % 3 + 1;
@@ -264,7 +276,7 @@ fn members_can_be_added_and_removed_under_load() {
         assert!(done, "{said}");
         let removed = || cluster.node(1).status().is_some_and(|status| status.removed).then_some(());
         wait_until("the removed node knows that it is", removed);
-        assert!(cluster.log(1).contains("this node was removed from the cluster"), "and says so");
+        wait_until("it says so", || cluster.log(1).contains("this node was removed from the cluster").then_some(()));
         let_them_write(cluster, 2, 200);
         cluster.retire(1);
         // The members are now nodes 2, 3 and 4. With node 3 down, a majority needs both others, so

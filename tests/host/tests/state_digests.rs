@@ -134,8 +134,8 @@ fn two_nodes_that_differ_refuse_requests() {
         until("nothing is answered from the state as it is", || matches!(local(), Err(RaftError::StatesDiffer)));
     }
     let leads = |node: &TestNode| node.node.status().is_ok_and(|status| status.state == NodeState::Leader);
-    assert!(nodes.iter().any(leads), "the log is well");
     assert_eq!(nodes[1].errors.load(Ordering::Relaxed), u64::MAX - 1);
+    until("a node leads, since the log is well", || nodes.iter().any(leads));
     until("the state is built again", || nodes[1].errors.load(Ordering::Relaxed) == u64::MAX - 2);
     for TestNode { node, .. } in &nodes {
         until("the states still differ", || node.status().is_ok_and(|status| status.states.no_majority));

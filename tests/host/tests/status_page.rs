@@ -7,6 +7,9 @@ use amaters_cluster_host_tests::external_programs::{ExternalPrograms, skip};
 use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
 use amaters_cluster_host_tests::process::Processes;
 
+/// Flags with which the leader stays while a starting browser keeps the machine busy.
+const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+
 #[test]
 fn the_page_shows_a_failed_leader_and_a_restored_disk() {
     let external_programs = ExternalPrograms::copy("browser", "package.json");
@@ -14,7 +17,7 @@ fn the_page_shows_a_failed_leader_and_a_restored_disk() {
     if let Err(reason) = external_programs.install_npm().and_then(|()| chromium()) {
         return skip("the page of a node", &reason);
     }
-    let mut cluster = Processes::start(3);
+    let mut cluster = Processes::start_with(3, &STEADY);
     let (first, watched) = (cluster.leader(), cluster.nodes().iter().map(|node| node.id));
     let watched = watched.filter(|id| *id != first).min().expect("there are three");
     let load = RunningWriters::start(cluster.nodes(), LoadSize { writers: 2, keys: 100, value: 100 });

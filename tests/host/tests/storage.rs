@@ -137,8 +137,9 @@ fn a_node_behind_the_compacted_log_receives_a_snapshot() {
     let load = RunningWriters::start(cluster.nodes(), SIZE);
     let_them_write(&load, 100);
     let away = a_follower(&cluster);
-    let had = cluster.node(away).status().expect("it answers").last;
     cluster.kill(away);
+    // The node received entries until it was killed, but none that the leader lacks now.
+    let had = cluster.node(cluster.leader()).status().expect("it answers").last;
     let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
     wait_until("the others have let go of what it lacks", || {
         let gone = |id: &u64| cluster.node(*id).status().is_some_and(|status| status.first > had + 1);
@@ -151,7 +152,7 @@ fn a_node_behind_the_compacted_log_receives_a_snapshot() {
         let snapshot = status.snapshot?;
         (metric(&cluster, away, INSTALLED) >= 1.0 && status.first > had + 1).then_some(snapshot.index)
     });
-    assert!(installed > had, "the snapshot goes to {installed}, and the node had {had}");
+    assert!(installed > had, "the snapshot goes to {installed}, and the node had at most {had}");
     nothing_is_lost(&cluster, load);
 }
 

@@ -1,24 +1,29 @@
 //! Real processes with different amounts of memory, and one that gets less than its log needs.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
+use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, wait_until};
 use redis::TypedCommands as _;
 
 const MB: usize = 1_000_000;
 
-/// Writes large values through these nodes for some time. Returns how many were acknowledged.
+/// More than so many values must be written: well over the memory of the small node.
+const WRITES: u64 = 100;
+
+/// Writes large values through these nodes for some time, and on a slow machine until they are
+/// enough. Returns how many were acknowledged.
 fn write(nodes: &[&Process], time: Duration) -> u64 {
-    let (stop, done) = (AtomicBool::new(false), AtomicU64::new(0));
+    let (began, done) = (Instant::now(), AtomicU64::new(0));
+    let goes_on = || began.elapsed() < if done.load(Ordering::Relaxed) > WRITES { time } else { time + 3 * PATIENCE };
     std::thread::scope(|scope| {
         for writer in 0..6 {
-            let (stop, done) = (&stop, &done);
+            let (goes_on, done) = (&goes_on, &done);
             scope.spawn(move || {
                 let (node, value) = (nodes[writer % nodes.len()], vec![b'x'; MB]);
-                while !stop.load(Ordering::Relaxed) {
+                while goes_on() {
                     let Some(mut client) = node.try_connect() else { continue };
-                    while !stop.load(Ordering::Relaxed)
+                    while goes_on()
                         && client.set(format!("{writer}-{}", done.load(Ordering::Relaxed) % 20), &value).is_ok()
                     {
                         done.fetch_add(1, Ordering::Relaxed);
@@ -26,8 +31,6 @@ fn write(nodes: &[&Process], time: Duration) -> u64 {
                 }
             });
         }
-        std::thread::sleep(time);
-        stop.store(true, Ordering::Relaxed);
     });
     done.into_inner()
 }
@@ -41,9 +44,10 @@ fn a_follower_with_less_memory_than_the_leader_keeps_running() {
     (1..=3).for_each(|id| cluster.ready(id));
     let written = write(&[cluster.node(1), cluster.node(2)], Duration::from_secs(20));
     println!("{written} MB were written");
-    assert!(written > 100, "{written} MB");
+    assert!(written > WRITES, "{written} MB");
     assert!(cluster.is_running(3), "{}", cluster.log(3));
-    assert_eq!(cluster.node(3).metric("amaters_cluster_component_traps_total"), Some(0.0), "{}", cluster.log(3));
+    let traps = wait_until("it answers", || cluster.node(3).metric("amaters_cluster_component_traps_total"));
+    assert!(traps == 0.0, "{traps} traps: {}", cluster.log(3));
     cluster.settled();
     cluster.stop(3);
     cluster.restart(3);
@@ -74,6 +78,7 @@ fn a_node_reports_how_much_memory_its_log_needs_to_start() {
 
     cluster.set_flags(&["--snapshot-every-bytes", "1GiB", "--memory-limit", &limit]);
     cluster.restart(1);
-    let mut client = wait_until("it serves", || cluster.node(1).try_connect());
+    cluster.ready(1);
+    let mut client = cluster.node(1).connect();
     assert_eq!(client.get("9").expect("it answers").map(|value| value.len()), Some(MB));
 }

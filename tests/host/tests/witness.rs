@@ -48,8 +48,9 @@ fn either_node_can_be_killed_again_and_again() {
 
 #[test]
 fn a_healthy_pair_neither_writes_nor_needs_the_witness() {
-    // With this delay, a busy machine does not look like a failed node.
-    let Some(mut pair) = Pair::start(&["--witness-delay", "1m", "--engine", "native"]) else { return };
+    // With these times, a busy machine does not look like a failed node.
+    let times = ["--witness-delay", "1m", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+    let Some(mut pair) = Pair::start(&[&times[..], &["--engine", "native"]].concat()) else { return };
     assert!(pair.status_says(1, "witness: reachable, not in use"));
     let writes = pair.bucket.writes();
     pair.cluster.rotate_key();

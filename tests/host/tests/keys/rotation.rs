@@ -1,39 +1,48 @@
 //! Changes the key of a running cluster.
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::Commands;
 use ukehi::admin::EncryptionView;
 
+/// Flags with which a short stall causes no election, which would end a change of the key.
+const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+
 #[test]
 fn keys_can_be_changed_under_load_and_retired() {
-    let mut cluster = Processes::start_with(
-        3,
-        &["--snapshots-kept", "1", "--snapshot-every-entries", "0", "--snapshot-every-bytes", "0"],
-    );
-    let stop = AtomicBool::new(false);
-    let written: Vec<u64> = thread::scope(|scope| {
+    let snapshots = ["--snapshots-kept", "1", "--snapshot-every-entries", "0", "--snapshot-every-bytes", "0"];
+    let mut cluster = Processes::start_with(3, &[snapshots, STEADY].concat());
+    let (stop, counts) = (AtomicBool::new(false), [0; 3].map(AtomicU64::new));
+    thread::scope(|scope| {
         let writers: Vec<_> = (0..3)
-            .map(|writer| {
+            .zip(&counts)
+            .map(|(writer, count)| {
                 scope.spawn({
                     let (cluster, stop) = (&cluster, &stop);
-                    move || write(cluster, writer, stop)
+                    move || write(cluster, writer, count, stop)
                 })
             })
             .collect();
+        let let_them_write = || {
+            for (writer, count) in writers.iter().zip(&counts) {
+                let enough = count.load(Ordering::Relaxed) + 20;
+                // A writer only ends early if it fails, which `join` reports.
+                let is_done = || count.load(Ordering::Relaxed) > enough || writer.is_finished();
+                wait_until("the writer gets on", || is_done().then_some(()));
+            }
+        };
         for _ in 0..2 {
-            thread::sleep(Duration::from_millis(200));
+            let_them_write();
             cluster.rotate_key();
         }
-        thread::sleep(Duration::from_millis(200));
+        let_them_write();
         stop.store(true, Ordering::Relaxed);
-        writers.into_iter().map(|writer| writer.join().expect("it wrote")).collect()
+        writers.into_iter().for_each(|writer| writer.join().expect("it wrote"));
     });
-    assert!(written.iter().all(|count| *count > 20), "there was load: {written:?}");
+    let written = counts.map(AtomicU64::into_inner);
     expect_all(&cluster, &written);
     assert_eq!(encryption(&cluster, 1), (3, vec![1, 2, 3], vec![]));
 
@@ -71,7 +80,7 @@ fn keys_can_be_changed_under_load_and_retired() {
 
 #[test]
 fn a_node_without_the_current_key_names_and_awaits_it() {
-    let mut cluster = Processes::start(3);
+    let mut cluster = Processes::start_with(3, &STEADY);
     let old = cluster.key_file().with_file_name("old.keys");
     fs::copy(cluster.key_file(), &old).expect("ours");
     let () = cluster.node(cluster.leader()).connect().set("before", 1).expect("acknowledged");
@@ -108,7 +117,7 @@ fn a_node_without_the_current_key_names_and_awaits_it() {
 
 #[test]
 fn a_key_that_a_voter_lacks_is_not_used() {
-    let mut cluster = Processes::prepare(3, &[]);
+    let mut cluster = Processes::prepare(3, &STEADY);
     let old = cluster.key_file().with_file_name("old.keys");
     fs::copy(cluster.key_file(), &old).expect("ours");
     cluster.restart(1);
@@ -127,6 +136,7 @@ fn a_key_that_a_voter_lacks_is_not_used() {
         assert!(done, "{words}");
         wait_until("another one leads", || (cluster.leader() != 3).then_some(()));
     }
+    cluster.ready(cluster.leader()); // a new leader changes no key before it has committed an entry
     let (done, _) = said(ukehi().args(["key", "add-version", "--key-file"]).arg(cluster.key_file()));
     assert!(done);
     let (done, words) = cluster.key(&["rotate"]);
@@ -137,15 +147,14 @@ fn a_key_that_a_voter_lacks_is_not_used() {
     let () = cluster.node(3).connect().set("still", "there").expect("acknowledged");
 }
 
-/// Writes numbers until told to stop. Returns how many were acknowledged.
-fn write(cluster: &Processes, writer: u64, stop: &AtomicBool) -> u64 {
+/// Writes numbers until told to stop. Counts those that were acknowledged.
+fn write(cluster: &Processes, writer: u64, acknowledged: &AtomicU64, stop: &AtomicBool) {
     let mut client = cluster.node(writer + 1).connect();
-    let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
+        let count = acknowledged.load(Ordering::Relaxed);
         let () = client.set(format!("{writer}-{count}"), count).expect("a change of the key refuses nobody");
-        count += 1;
+        acknowledged.fetch_add(1, Ordering::Relaxed);
     }
-    count
 }
 
 fn expect_all(cluster: &Processes, written: &[u64]) {

@@ -8,6 +8,7 @@ use amaters_cluster_host_tests::certificates::Certificates;
 use amaters_cluster_host_tests::process::{Processes, memory};
 use redis::Commands as _;
 
+use crate::STEADY;
 use crate::attacker::forge;
 
 /// The facts that no attack may change.
@@ -28,7 +29,7 @@ fn standing(cluster: &Processes) -> ClusterFacts {
 
 #[test]
 fn forged_messages_require_the_nodes_certificate() {
-    let cluster = Processes::start_secured(3, &[]);
+    let cluster = Processes::start_secured(3, &STEADY);
     let certificates = cluster.certificates();
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
     let before = standing(&cluster);

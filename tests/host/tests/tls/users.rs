@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use amaters_cluster_host_tests::process::{Process, Processes, memory, said, ukehi, wait_until};
 use redis::{Commands as _, Connection, ErrorKind, RedisResult, Value, cmd};
 
+use crate::STEADY;
 use crate::attacker::forge;
 
 /// Connects without a certificate, with the login `user:password@` or none.
@@ -155,7 +156,7 @@ fn unauthenticated_clients_do_not_lock_out_users() {
 
 #[test]
 fn the_certificate_of_a_removed_node_grants_no_access() {
-    let mut cluster = Processes::start_secured(3, &[]);
+    let mut cluster = Processes::start_secured(3, &STEADY);
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it takes writes");
     let (done, words) = cluster.member(&["remove", "3"]);
     assert!(done, "{words}");
