@@ -28,6 +28,10 @@ const HAND_OUT_KEYS: Advice = Advice(
      restart the service. Then try again",
 );
 
+/// What to do if the leader has changed or stopped during the request.
+const CHECK_VERSION: Advice =
+    Advice("`ukehi key list --admin` shows the version in use. If it is the old one, try again");
+
 /// Prints a line for each node. Fails if a node does not answer or lacks a key.
 pub(super) fn list(admin: &[String]) -> Result<ExitCode> {
     let answers = with_wait_notice(&format!("an answer from each of {}", admin.join(", ")), || ask_all(admin));
@@ -60,11 +64,12 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
                 return Ok(view.context("the answer has no encryption status")?.version);
             }
             202 => return wait_for_change(admin, leader, before),
-            // The nodes are reloading their keys, which may take longer than a request.
+            // The leader is new, or the nodes are reloading their keys, which may take longer than a request.
             409 if comes_again(&body) && begun.elapsed() < PATIENCE => thread::sleep(PAUSE),
-            _ => {
+            refusal => {
+                let advice = if matches!(refusal, 421 | 503) { CHECK_VERSION } else { HAND_OUT_KEYS };
                 let why = reason(&body).unwrap_or_else(|| format!("it answered {code}"));
-                return Err(anyhow!("node {leader} did not change the key: {why}")).context(HAND_OUT_KEYS);
+                return Err(anyhow!("node {leader} did not change the key: {why}")).context(advice);
             }
         }
     };
@@ -79,7 +84,8 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
 
 /// Whether the request may succeed later.
 fn comes_again(body: &str) -> bool {
-    let passes = |reason: &serde_json::Value| reason == "key-not-held" || reason == "keys-being-read";
+    let passes =
+        |reason: &serde_json::Value| ["key-not-held", "keys-being-read", "not-ready"].iter().any(|it| reason == it);
     serde_json::from_str::<serde_json::Value>(body).is_ok_and(|body| body.get("reason").is_some_and(passes))
 }
 
@@ -171,4 +177,32 @@ fn held(view: &EncryptionView) -> String {
 
 fn list_of(versions: &[u32]) -> String {
     versions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::RoleView;
+    use crate::cli::nodes::tests::{answering, status};
+
+    /// The error of a rotation at a leader that sends these refusals.
+    fn refused(refusals: &[(&'static str, &str)]) -> String {
+        let state = ("200 OK", serde_json::to_string(&status(1, RoleView::Leader)).expect("it is JSON"));
+        let refusals = refusals.iter().map(|(code, body)| (*code, (*body).to_owned()));
+        let admin = [answering([state.clone(), state].into_iter().chain(refusals).collect())];
+        format!("{:#}", rotate(&admin, None).expect_err("it is refused"))
+    }
+
+    #[test]
+    fn a_change_of_the_leader_is_not_blamed_on_the_key_files() {
+        let words = refused(&[("421 Misdirected Request", r#"{"error":"node 2 leads"}"#)]);
+        assert!(words.contains("node 2 leads") && !words.contains("copy the new key file"), "{words}");
+    }
+
+    #[test]
+    fn a_new_leader_is_asked_again() {
+        let not_ready = ("409 Conflict", r#"{"error":"not yet","reason":"not-ready"}"#);
+        let words = refused(&[not_ready, ("409 Conflict", r#"{"error":"no newer version"}"#)]);
+        assert!(words.contains("no newer version") && words.contains("copy the new key file"), "{words}");
+    }
 }
