@@ -38,8 +38,9 @@ const PRODUCTS: [&str; 12] = [
 /// include.
 const CORE: [&str; 1] = ["amaters-cluster-tests"];
 
-/// Tests that measure times or use the whole machine. They run one by one.
-const ALONE: [&str; 3] = ["restarts", "heavy_clients", "namespaces"];
+/// Tests that measure times or use the whole machine. They run one by one. So do the programs of
+/// released versions, which can't be changed, and expect no election.
+const ALONE: [&str; 4] = ["restarts", "heavy_clients", "namespaces", "api"];
 
 /// Tests that take longest. They start first, so that none of them is left to run alone.
 const LONGEST: [&str; 4] = ["app_examples", "amaters_cluster", "deploy", "witness"];
