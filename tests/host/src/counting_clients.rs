@@ -1,7 +1,6 @@
 //! Clients that increment counters, and record every error, wrong count and long pause.
 
 use std::fmt;
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,13 +11,14 @@ use ukehi::client::{Client, Reply};
 
 use crate::pooled_client::PooledClient;
 use crate::process::{PATIENCE, Process};
+use crate::standstill::StandstillProbe;
 
 /// Running clients. Every fourth one is the program's own client with a session; the others behave
 /// like most libraries.
 pub struct CountingClients {
     stop: Arc<AtomicBool>,
     counting_clients: Vec<JoinHandle<ClientReport>>,
-    disk_probe: JoinHandle<Duration>,
+    probe: StandstillProbe,
 }
 
 /// The observations of all clients.
@@ -52,14 +52,13 @@ impl CountingClients {
             })
         };
         let counting_clients = (0..count).map(caller).collect();
-        let stopped = Arc::clone(&stop);
-        Self { counting_clients, stop, disk_probe: thread::spawn(move || standstill(&stopped)) }
+        Self { counting_clients, stop, probe: StandstillProbe::start() }
     }
 
     /// Stops the clients, and returns their observations.
     pub fn stop(self) -> ClientReport {
         self.stop.store(true, Ordering::Relaxed);
-        let standstill = self.disk_probe.join().expect("it can write");
+        let standstill = self.probe.stop();
         self.counting_clients.into_iter().fold(
             ClientReport { standstill, ..ClientReport::default() },
             |mut all, caller| {
@@ -71,17 +70,6 @@ impl CountingClients {
             },
         )
     }
-}
-
-fn standstill(stop: &AtomicBool) -> Duration {
-    let (mut file, mut longest) = (tempfile::tempfile().expect("a file can be made"), Duration::ZERO);
-    while !stop.load(Ordering::Relaxed) {
-        let began = Instant::now();
-        thread::sleep(Duration::from_millis(1));
-        file.write_all(b"there").and_then(|()| file.sync_data()).expect("the disk takes it");
-        longest = longest.max(began.elapsed());
-    }
-    longest
 }
 
 fn count_with_session(nodes: Vec<SocketAddr>, key: &str, stop: &AtomicBool) -> ClientReport {

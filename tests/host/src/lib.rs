@@ -28,3 +28,4 @@ pub mod process;
 pub mod ram_disk;
 pub mod slow_disk;
 pub mod slow_link;
+pub mod standstill;

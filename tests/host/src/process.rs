@@ -24,6 +24,11 @@ pub use wait::{PATIENCE, wait_for, wait_until};
 use crate::certificates::Certificates;
 use crate::slow_link::SlowLink;
 
+/// Flags for tests that need the same leader throughout: a short stall of a busy machine causes no
+/// election.
+pub const STEADY: [&str; 6] =
+    ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+
 /// Processes with their own data directories, which are killed on drop.
 pub struct Processes {
     directory: tempfile::TempDir,

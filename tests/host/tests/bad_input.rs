@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Output;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{PATIENCE, Processes, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{PATIENCE, Processes, STEADY, ukehi, wait_until};
 use redis::Commands;
 use ukehi::admin::RoleView;
 
@@ -142,8 +142,7 @@ fn talk(address: SocketAddr, bytes: &[u8]) {
 
 #[test]
 fn garbage_on_any_port_does_not_affect_clients() {
-    // With the default timeout, a pause of a busy machine is enough for an election.
-    let cluster = Processes::start_with(3, &["--segment-size", "4MiB", "--election-timeout-min", "1s"]);
+    let cluster = Processes::start_with(3, &STEADY);
     let leader = cluster.leader();
     let term = cluster.node(leader).status().unwrap().term;
     let mut client = cluster.node(leader).connect();

@@ -295,8 +295,10 @@ fn an_admin_address_may_be_the_url_of_the_page() {
     let cluster = Processes::start(1);
     let address = cluster.admin_addresses();
     for command in [&["status"][..], &["member", "list"], &["app", "list"]] {
-        let (done, words) = said(ukehi().args(command).args(["--admin", &format!("http://{address}/")]));
-        assert!(done, "{command:?}: {words}");
+        for admin in [format!("http://{address}/"), format!("HTTP://{address}/status?a#b"), format!("{address},")] {
+            let (done, words) = said(ukehi().args(command).args(["--admin", &admin]));
+            assert!(done, "{command:?} {admin}: {words}");
+        }
         let (done, words) = said(ukehi().args(command).args(["--admin", &format!("https://{address}")]));
         assert!(!done && words.contains("leave out https://, and add --ca"), "{command:?}: {words}");
     }

@@ -5,14 +5,11 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::counting_clients::CountingClients;
 use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, STEADY, ukehi, wait_until};
+use amaters_cluster_host_tests::standstill::StandstillProbe;
 use redis::{Commands, ConnectionLike};
 use rustix::process::Signal;
-
-/// Flags for tests that need the same leader throughout: a short stall causes no election.
-const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
 
 #[test]
 fn any_node_serves_any_client() {
@@ -123,11 +120,11 @@ fn a_killed_leader_loses_nothing() {
         let other = leader % 3 + 1;
         let_them_write(cluster, other, 200);
         let mut client = cluster.node(other).connect();
-        let probe = CountingClients::start(&[], 0); // only measures how long the machine stands still
+        let probe = StandstillProbe::start();
         cluster.kill(leader);
         let killed = Instant::now();
         let _: () = client.set("after", "the leader").expect("another node takes writes");
-        let (took, standstill) = (killed.elapsed(), probe.stop().standstill);
+        let (took, standstill) = (killed.elapsed(), probe.stop());
         assert!(took < Duration::from_secs(1) + standstill, "it took {took:?}, with a standstill of {standstill:?}");
         let_them_write(cluster, other, 200);
         cluster.restart(leader);

@@ -5,10 +5,7 @@ use std::process::{Command, Stdio};
 
 use amaters_cluster_host_tests::external_programs::{ExternalPrograms, skip};
 use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::Processes;
-
-/// Flags with which the leader stays while a starting browser keeps the machine busy.
-const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+use amaters_cluster_host_tests::process::{Processes, STEADY};
 
 #[test]
 fn the_page_shows_a_failed_leader_and_a_restored_disk() {

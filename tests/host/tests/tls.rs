@@ -18,9 +18,6 @@ mod attacks;
 #[path = "tls/users.rs"]
 mod users;
 
-/// Flags for tests that need the same leader throughout: a short stall causes no election.
-const STEADY: [&str; 4] = ["--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
-
 #[test]
 fn clients_operators_and_new_nodes_connect_with_certificates() {
     let mut cluster = Processes::start_secured(3, &[]);

@@ -182,6 +182,7 @@ fn logs_can_be_read_without_a_majority() {
     cluster.nodes.kill(2);
     let words = cluster.app(&["logs", "shop", "--no-follow"]);
     assert!(words.contains("node 1 [stdout] sold ") && words.contains("can't be checked"), "{words}");
+    assert!(words.contains(&format!("lines of a node are missing: {}", cluster.nodes.node(2).admin)), "{words}");
 }
 
 #[test]

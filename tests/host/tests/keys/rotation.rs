@@ -4,12 +4,9 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{Processes, STEADY, said, ukehi, wait_until};
 use redis::Commands;
 use ukehi::admin::EncryptionView;
-
-/// Flags with which a short stall causes no election, which would end a change of the key.
-const STEADY: [&str; 6] = ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
 
 #[test]
 fn keys_can_be_changed_under_load_and_retired() {

@@ -5,10 +5,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::process::{Processes, memory};
+use amaters_cluster_host_tests::process::{Processes, STEADY, memory};
 use redis::Commands as _;
 
-use crate::STEADY;
 use crate::attacker::forge;
 
 /// The facts that no attack may change.

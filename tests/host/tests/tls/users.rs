@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{Process, Processes, memory, said, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{Process, Processes, STEADY, memory, said, ukehi, wait_until};
 use redis::{Commands as _, Connection, ErrorKind, RedisResult, Value, cmd};
 
-use crate::STEADY;
 use crate::attacker::forge;
 
 /// Connects without a certificate, with the login `user:password@` or none.
