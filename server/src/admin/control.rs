@@ -127,6 +127,7 @@ fn refuse(reason: &RaftError) -> Response {
         RaftError::KeyNotHeld => named(StatusCode::CONFLICT, reason, "key-not-held"),
         RaftError::KeysBeingRead => named(StatusCode::CONFLICT, reason, "keys-being-read"),
         RaftError::NotReady => named(StatusCode::CONFLICT, reason, "not-ready"),
+        RaftError::KeyVersionInUse => named(StatusCode::CONFLICT, reason, "key-version-in-use"),
         RaftError::Keys(source) => error(StatusCode::CONFLICT, &source.to_string()),
         _ => error(StatusCode::CONFLICT, &reason.to_string()),
     }

@@ -65,6 +65,7 @@ impl StatusSource for StubNode {
             (Self::Ends, _) => Err(RaftError::NotLeader { leader: Some(NodeId(2)) }),
             (_, None | Some(KeyVersion(3))) => Ok(()),
             (_, Some(KeyVersion(1 | 2))) => Err(RaftError::KeyVersionInUse),
+            (_, Some(KeyVersion(5))) => Err(RaftError::NotReady),
             _ => Err(RaftError::KeyNotHeld),
         }
     }
@@ -283,6 +284,9 @@ async fn keys_rotate_to_a_given_or_the_latest_version() {
         (r#"{"version": 3}"#, "application/json", 200, r#""sealed_by":"host""#),
         (r#"{"version": 2}"#, "application/json", 409, "already uses this version of the key"),
         (r#"{"version": 4}"#, "application/json", 409, "a voter did not confirm in time"),
+        // `ukehi key rotate` needs these names.
+        (r#"{"version": 2}"#, "application/json", 409, r#""reason":"key-version-in-use""#),
+        (r#"{"version": 5}"#, "application/json", 409, r#""reason":"not-ready""#),
         (r#"{"version": "new"}"#, "application/json", 422, "expected {"),
         // Pages of other origins can send this content type without asking the node first.
         ("{}", "text/plain", 415, "expected {"),

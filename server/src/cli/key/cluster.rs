@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use comfy_table::{CellAlignment, Table, presets};
+use ureq::http::StatusCode;
 
 use crate::admin::{EncryptionView, RotateRequest, StatusView};
 use crate::cli::Advice;
@@ -50,7 +51,8 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
     let found = with_wait_notice("an answer from the leader", || find_leader(admin))?;
     let (leader, address) = (found.status.id, found.admin);
     let agent = agent(ANSWER);
-    let failed = |error: &ureq::Error| anyhow!("node {leader} at {address}: {}", in_words(error));
+    let failed =
+        |error: &ureq::Error| anyhow!("node {leader} at {address}: {}", in_words(error)).context(CHECK_VERSION);
     let before = in_use(admin, leader);
     let begun = Instant::now();
     let change = || loop {
@@ -66,11 +68,7 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
             202 => return wait_for_change(admin, leader, before),
             // The leader is new, or the nodes are reloading their keys, which may take longer than a request.
             409 if comes_again(&body) && begun.elapsed() < PATIENCE => thread::sleep(PAUSE),
-            refusal => {
-                let advice = if matches!(refusal, 421 | 503) { CHECK_VERSION } else { HAND_OUT_KEYS };
-                let why = reason(&body).unwrap_or_else(|| format!("it answered {code}"));
-                return Err(anyhow!("node {leader} did not change the key: {why}")).context(advice);
-            }
+            _ => return Err(refusal(leader, code, &body)),
         }
     };
     let now = with_wait_notice("all voters to have this version of the key", change)?;
@@ -84,24 +82,36 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
 
 /// Whether the request may succeed later.
 fn comes_again(body: &str) -> bool {
-    let passes =
-        |reason: &serde_json::Value| ["key-not-held", "keys-being-read", "not-ready"].iter().any(|it| reason == it);
-    serde_json::from_str::<serde_json::Value>(body).is_ok_and(|body| body.get("reason").is_some_and(passes))
+    has_reason(body, &["key-not-held", "keys-being-read", "not-ready"])
+}
+
+fn has_reason(body: &str, reasons: &[&str]) -> bool {
+    serde_json::from_str::<serde_json::Value>(body).is_ok_and(|body| reasons.iter().any(|it| body["reason"] == *it))
+}
+
+/// The error for the leader's refusal. Those without advice from here have their own.
+fn refusal(leader: u64, code: StatusCode, body: &str) -> anyhow::Error {
+    let why = reason(body).unwrap_or_else(|| format!("it answered {code}"));
+    if matches!(code, StatusCode::MISDIRECTED_REQUEST | StatusCode::SERVICE_UNAVAILABLE) {
+        return anyhow!("node {leader} did not confirm the change of the key: {why}").context(CHECK_VERSION);
+    }
+    let error = anyhow!("node {leader} did not change the key: {why}");
+    let lacks_key = has_reason(body, &["key-not-held", "keys-being-read", "key-version-in-use"]);
+    if lacks_key { error.context(HAND_OUT_KEYS) } else { error }
 }
 
 fn wait_for_change(admin: &[String], leader: u64, before: Option<u32>) -> Result<u32> {
     let begun = Instant::now();
     loop {
-        if let Some(now) = in_use(admin, leader).filter(|now| Some(*now) > before) {
-            return Ok(now);
+        match in_use(admin, leader) {
+            Some(now) if Some(now) > before => return Ok(now),
+            _ if begun.elapsed() < PATIENCE => thread::sleep(PAUSE),
+            Some(_) => {
+                let why = "its log names the nodes that lack the new version";
+                return Err(anyhow!("node {leader} did not change the key: {why}").context(HAND_OUT_KEYS));
+            }
+            None => return Err(anyhow!("node {leader} no longer answers").context(CHECK_VERSION)),
         }
-        if begun.elapsed() >= PATIENCE {
-            return Err(anyhow!(
-                "node {leader} did not change the key: its log names the nodes that lack the new version"
-            ))
-            .context(HAND_OUT_KEYS);
-        }
-        thread::sleep(PAUSE);
     }
 }
 
@@ -195,14 +205,17 @@ mod tests {
 
     #[test]
     fn a_change_of_the_leader_is_not_blamed_on_the_key_files() {
-        let words = refused(&[("421 Misdirected Request", r#"{"error":"node 2 leads"}"#)]);
-        assert!(words.contains("node 2 leads") && !words.contains("copy the new key file"), "{words}");
+        for code in ["421 Misdirected Request", "503 Service Unavailable", "409 Conflict"] {
+            let words = refused(&[(code, r#"{"error":"node 2 takes over"}"#)]);
+            assert!(words.contains("node 2 takes over") && !words.contains("copy the new key file"), "{words}");
+        }
     }
 
     #[test]
     fn a_new_leader_is_asked_again() {
         let not_ready = ("409 Conflict", r#"{"error":"not yet","reason":"not-ready"}"#);
-        let words = refused(&[not_ready, ("409 Conflict", r#"{"error":"no newer version"}"#)]);
+        let words =
+            refused(&[not_ready, ("409 Conflict", r#"{"error":"no newer version","reason":"key-version-in-use"}"#)]);
         assert!(words.contains("no newer version") && words.contains("copy the new key file"), "{words}");
     }
 }
