@@ -41,7 +41,8 @@ pub(super) fn default_admin() -> Vec<String> {
     local_admin(&variable).unwrap_or_else(|| vec!["127.0.0.1:8091".to_owned()])
 }
 
-/// An address of `--admin`. It may be the URL of a node's page, as a browser shows it.
+/// An address of `--admin`. It may be the URL of a node's page, as a browser shows it. The
+/// URL's path is ignored.
 pub(super) fn admin_address(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     match text.split_once("://") {

@@ -26,7 +26,7 @@ const FIRST_BOUND: Duration = Duration::from_micros(50);
 /// # Errors
 /// No node answers at the start, or the terminal can't be written to.
 pub fn run(admin: &[String]) -> Result<ExitCode> {
-    let (screen, mut admin) = (Term::stdout(), admin.to_vec());
+    let (screen, mut admin) = (Term::stdout(), super::credentials::without_trailing_comma(admin).to_vec());
     let mut before = cluster_of(&admin)?;
     if screen.is_term() {
         screen.clear_screen()?;

@@ -13,7 +13,7 @@ use ureq::Agent;
 use ureq::http::StatusCode;
 
 use crate::cli::Advice;
-use crate::cli::nodes::{agent, ask_all, in_words, of_one_cluster, reason, some_answered, statuses, url};
+use crate::cli::nodes::{agent, ask_all, failures, in_words, of_one_cluster, reason, some_answered, statuses, url};
 
 /// Time limit of a request: more than a node's own.
 const REQUEST: Duration = Duration::from_secs(12);
@@ -31,6 +31,8 @@ pub(super) struct AdminPorts {
     agent: Agent,
     /// The addresses of the nodes that have answered.
     pub(super) addresses: Vec<String>,
+    /// The addresses that have not, each with its error.
+    pub(super) silent: Vec<String>,
     /// Counts the changes to the next address.
     current: AtomicUsize,
 }
@@ -55,7 +57,12 @@ impl AdminPorts {
         let answers = ask_all(admin);
         some_answered(&answers).and_then(|()| of_one_cluster(&answers))?;
         let addresses = statuses(&answers).map(|(address, _)| address.to_owned()).collect();
-        Ok(Self { agent: agent(REQUEST), addresses, current: AtomicUsize::new(0) })
+        Ok(Self {
+            agent: agent(REQUEST),
+            addresses,
+            silent: failures(&answers).collect(),
+            current: AtomicUsize::new(0),
+        })
     }
 
     pub(super) fn apps(&self) -> Result<AppsView> {

@@ -9,7 +9,7 @@ use anyhow::Result;
 use ukehi_apps::{Error, LogLine, LogPage};
 
 use super::admin_ports::{AdminPorts, Unavailable};
-use crate::cli::nodes::{NodeAnswer, ask_all, failures, statuses};
+use crate::cli::nodes::{ask_all, statuses};
 
 /// Interval at which new lines are requested.
 const POLL: Duration = Duration::from_millis(250);
@@ -25,9 +25,8 @@ pub(super) fn run(cluster: &AdminPorts, name: &str, follows: bool) -> Result<()>
         Err(error) if error.is::<Unavailable>() => Some(error),
         Err(error) => return Err(error),
     };
-    let answers = ask_all(&cluster.addresses);
-    failures(&answers).for_each(|failure| eprintln!("warning: the lines of a node are missing: {failure}"));
-    let (mut nodes, mut searched) = (running_nodes(&answers), Instant::now());
+    cluster.silent.iter().for_each(|node| eprintln!("warning: the lines of a node are missing: {node}"));
+    let (mut nodes, mut searched) = (running_nodes(cluster), Instant::now());
     let mut positions = BTreeMap::new();
     loop {
         let mut lines = Vec::new();
@@ -53,13 +52,13 @@ pub(super) fn run(cluster: &AdminPorts, name: &str, follows: bool) -> Result<()>
         }
         sleep(POLL);
         if searched.elapsed() > SEARCH {
-            (nodes, searched) = (running_nodes(&ask_all(&cluster.addresses)), Instant::now());
+            (nodes, searched) = (running_nodes(cluster), Instant::now());
         }
     }
 }
 
-fn running_nodes(answers: &[NodeAnswer]) -> BTreeMap<u64, String> {
-    statuses(answers).map(|(address, status)| (status.id, address.to_owned())).collect()
+fn running_nodes(cluster: &AdminPorts) -> BTreeMap<u64, String> {
+    statuses(&ask_all(&cluster.addresses)).map(|(address, status)| (status.id, address.to_owned())).collect()
 }
 
 fn print(id: u64, LogLine { at, source, text }: &LogLine) -> io::Result<()> {
