@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryStorage } from 'ukehi';
 import { KeyValue } from 'ukehi/kv';
-import { sleep } from './helpers.mjs';
+import { until } from './helpers.mjs';
 
 test('the map implements Redis commands, and recovers after a restart', async () => {
   const storage = memoryStorage();
@@ -56,8 +56,7 @@ test('the map implements Redis commands, and recovers after a restart', async ()
   const passed = 1.1 * (Date.now() - start); // the log's time may run faster by a tenth
   assert((left > 0 || passed >= 300) && left <= 300, `${left} ms are left after ${passed} ms`);
   assert.deepEqual([await map.pttl('motto'), await map.pttl('nothing')], [-1, -2]);
-  await sleep(500);
-  assert.equal(await map.get('lock'), undefined);
+  await until('the key has expired', async () => (await map.get('lock')) === undefined);
 
   await map.mset(Array.from({ length: 2500 }, (_, at) => [`user:${String(at).padStart(4, '0')}`, 'x']));
   await map.node.takeSnapshot();

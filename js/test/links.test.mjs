@@ -33,7 +33,7 @@ function connect(t, name, ids) {
     ids.forEach((id) => ip(`-n ${name}-switch link set port${id} type bridge_slave isolated ${drops ? 'on' : 'off'}`));
 }
 
-test('writes resume within an election timeout after links were broken for 7 s', async (t) => {
+test('writes resume soon after links were broken for 7 s', async (t) => {
   const ids = [1, 2, 3];
   const name = `ukehi-js-${process.pid}`;
   let drop;
@@ -72,5 +72,5 @@ test('writes resume within an election timeout after links were broken for 7 s',
   const election = Date.now() - killed;
   const times = `a write took ${took} ms, and ${election} ms after the leader was killed`;
   t.diagnostic(times);
-  assert(took < RECOVERY + election, times);
+  assert(took < RECOVERY + Math.min(election, RECOVERY), times);
 });

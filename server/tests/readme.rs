@@ -21,8 +21,8 @@ struct ReadmeShell {
 
 impl ReadmeShell {
     fn new() -> Self {
-        // The ports are unused for a long time, so they are below those that the system and other
-        // tests draw from.
+        // Nothing listens on these ports for long stretches, so they are from a range that neither
+        // the system nor other tests use.
         let free = || (0..1000).find_map(|_| TcpListener::bind(("127.0.0.1", fastrand::u16(9200..10_000))).ok());
         let sockets = [(); 4].map(|()| free().expect("a port"));
         let [client, admin, listen, http] = sockets.map(|socket| socket.local_addr().expect("it has an address"));

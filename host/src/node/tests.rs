@@ -84,7 +84,7 @@ fn wait_for(node: &RaftNode, what: &str, holds: impl Fn(&Status) -> bool) -> Sta
 }
 
 /// Writes this many keys at `writer`, no faster than `node` applies them and takes its snapshot of
-/// every 100 entries. So these don't depend on the speed of the disk, and none is due at the end.
+/// every 100 entries. So the snapshots don't depend on the disk's speed, and none is due at the end.
 fn write_in_step(writer: &RaftNode, node: &RaftNode, keys: u32) {
     for at in (0..keys).step_by(20) {
         write(writer, at..at + 20);

@@ -29,3 +29,4 @@ pub mod ram_disk;
 pub mod slow_disk;
 pub mod slow_link;
 pub mod standstill;
+pub mod stop;

@@ -25,7 +25,7 @@ use crate::certificates::Certificates;
 use crate::slow_link::SlowLink;
 
 /// Flags for tests that need the same leader throughout: a short stall of a busy machine causes no
-/// election.
+/// election. Segments are as small as with [`Processes::start`].
 pub const STEADY: [&str; 6] =
     ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
 

@@ -15,6 +15,7 @@ use amaters_cluster::archive::archive_files;
 use amaters_cluster_host_tests::external_programs::skip;
 use amaters_cluster_host_tests::process::{Process, Processes, said, ukehi, wait_until};
 use amaters_cluster_host_tests::ram_disk::RamDisk;
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands as _, Connection, RedisResult, cmd};
 
 /// Starts a cluster whose nodes archive in one directory.
@@ -140,15 +141,6 @@ type Seen = Mutex<BTreeMap<u64, Vec<Option<u64>>>>;
 
 fn keys() -> Vec<String> {
     (0..CLIENTS).map(|client| format!("k{client}")).collect()
-}
-
-/// Stops the clients, even if the test fails.
-struct StopOnDrop<'s>(&'s AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Writes transactions that also read everything, until it is told to stop.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use amaters_cluster_host_tests::external_programs::skip;
 use amaters_cluster_host_tests::greedy::{GreedyClients, Latencies};
 use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, memory, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 
 /// The limit for 99% of small requests.
 const SOON: Duration = Duration::from_millis(50);
@@ -79,15 +80,6 @@ fn h65_unread_large_answers_do_not_delay_others() {
         beside >= soon
     });
     assert!(!held_up, "small requests took {soon:?} and more in each round");
-}
-
-/// Stops threads on drop, even if the test fails.
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Writes a large value repeatedly. Returns the number of writes.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use amaters_cluster_host_tests::external_programs::skip;
 use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, STEADY, ukehi, wait_until};
 use amaters_cluster_host_tests::standstill::StandstillProbe;
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, ConnectionLike};
 use rustix::process::Signal;
 
@@ -75,6 +76,7 @@ struct WriteTally {
 fn with_writers(cluster: &mut Processes, disturb: impl FnOnce(&mut Processes)) -> BTreeMap<u64, WriteTally> {
     let stop = AtomicBool::new(false);
     let tallies = std::thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         let writers: Vec<_> = (cluster.nodes().iter())
             .map(|node| (node.id, node.address()))
             .map(|(id, node)| {
@@ -88,7 +90,7 @@ fn with_writers(cluster: &mut Processes, disturb: impl FnOnce(&mut Processes)) -
             wait_until("the writer has begun", || count().filter(|count| *count > 1));
         }
         disturb(cluster);
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         writers
             .into_iter()
             .map(|(id, writer)| (id, writer.join().expect("the writer ends")))

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, Connection, RedisResult, cmd};
 use ukehi::client::{Client, Reply};
 
@@ -17,6 +18,7 @@ fn counters_stay_exact_when_leaders_fail() {
     let nodes: Vec<SocketAddr> = cluster.nodes().iter().map(|node| node.client).collect();
     let (stop, done) = (AtomicBool::new(false), AtomicU64::new(0));
     let counts: Vec<i64> = std::thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         let count = |number: usize| {
             let (nodes, stop, done) = (nodes.clone(), &stop, &done);
             scope.spawn(move || runtime().block_on(count_up(nodes, &format!("own-{number}"), stop, done)))
@@ -29,7 +31,7 @@ fn counters_stay_exact_when_leaders_fail() {
             wait_for_more(&done, 300);
             cluster.restart(leader);
         }
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         clients.into_iter().map(|client| client.join().expect("the client counts right")).collect()
     });
     cluster.settled();

@@ -138,7 +138,7 @@ fn a_node_behind_the_compacted_log_receives_a_snapshot() {
     let_them_write(&load, 100);
     let away = a_follower(&cluster);
     cluster.kill(away);
-    // The node received entries until it was killed, but none that the leader lacks now.
+    // The leader has at least the entries that the node had when it was killed.
     let had = cluster.node(cluster.leader()).status().expect("it answers").last;
     let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
     wait_until("the others have let go of what it lacks", || {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use amaters_cluster::tls::renew_certificates;
 use amaters_cluster_host_tests::external_programs::skip;
 use amaters_cluster_host_tests::process::{PATIENCE, Processes, said, ukehi, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::Commands as _;
 use ukehi::client::{Client, Nodes, Reply, Watch};
 
@@ -95,6 +96,7 @@ fn certificates_can_be_renewed_under_load() {
     let left = |id| cluster.node(id).status().map(|status| status.certificate.expect("it has one").days_left);
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         let writers: Vec<_> = cluster
             .nodes()
             .iter()
@@ -123,7 +125,7 @@ fn certificates_can_be_renewed_under_load() {
             );
             assert_eq!(words.contains("node 2: its certificate expires in 19 days"), days == 20, "{words}");
         }
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         for writer in writers {
             assert!(writer.join().expect("no write failed") > 2, "there was load");
         }

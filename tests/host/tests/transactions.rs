@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, Connection, RedisResult, cmd, pipe};
 
 /// The number of accounts.
@@ -27,6 +28,7 @@ fn h64_transfers_preserve_the_total_when_leaders_fail() {
 
     let (stop, moved, audits) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         for number in 0..6 {
             let (node, stop, moved, audits) = (cluster.node(number % 3 + 1).address(), &stop, &moved, &audits);
             scope.spawn(move || {
@@ -59,7 +61,7 @@ fn h64_transfers_preserve_the_total_when_leaders_fail() {
         }
         more(&moved, 200);
         more(&audits, 50);
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
     });
     cluster.settled();
     for node in cluster.nodes() {

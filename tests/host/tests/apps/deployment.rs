@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use amaters_cluster_host_tests::process::{Processes, restore, said, ukehi, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 
 use crate::cluster::{AppCluster, component, text};
 
@@ -217,6 +218,7 @@ fn upgrades_under_load_lose_no_request_and_switch_at_one_place() {
         wait_until("requests are answered", || (answered.load(Ordering::Relaxed) > before + 20).then_some(()));
     };
     let answers: BTreeSet<(u64, u64)> = thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         let count = |id| {
             let (client, mut answers) = (cluster.client(id), Vec::new());
             while !stop.load(Ordering::Relaxed) && answers.len() < 100_000 {
@@ -233,7 +235,7 @@ fn upgrades_under_load_lose_no_request_and_switch_at_one_place() {
             cluster.deploy("shop", &["--config", &format!("suffix= {version}"), "--timeout", "60s"]);
         }
         more_answers();
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         clients.into_iter().flat_map(|client| client.join().expect("all its requests succeed")).collect()
     });
     assert!(answers.iter().map(|(count, _)| *count).eq(1..=answered.into_inner()), "each request counts once");

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use amaters_cluster_host_tests::process::{Processes, STEADY, said, ukehi, wait_until};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::Commands;
 use ukehi::admin::EncryptionView;
 
@@ -14,6 +15,7 @@ fn keys_can_be_changed_under_load_and_retired() {
     let mut cluster = Processes::start_with(3, &[snapshots, STEADY].concat());
     let (stop, counts) = (AtomicBool::new(false), [0; 3].map(AtomicU64::new));
     thread::scope(|scope| {
+        let stopping = StopOnDrop(&stop);
         let writers: Vec<_> = (0..3)
             .zip(&counts)
             .map(|(writer, count)| {
@@ -36,7 +38,7 @@ fn keys_can_be_changed_under_load_and_retired() {
             cluster.rotate_key();
         }
         let_them_write();
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         writers.into_iter().for_each(|writer| writer.join().expect("it wrote"));
     });
     let written = counts.map(AtomicU64::into_inner);
@@ -133,7 +135,6 @@ fn a_key_that_a_voter_lacks_is_not_used() {
         assert!(done, "{words}");
         wait_until("another one leads", || (cluster.leader() != 3).then_some(()));
     }
-    cluster.ready(cluster.leader()); // a new leader changes no key before it has committed an entry
     let (done, _) = said(ukehi().args(["key", "add-version", "--key-file"]).arg(cluster.key_file()));
     assert!(done);
     let (done, words) = cluster.key(&["rotate"]);

@@ -20,11 +20,12 @@ use std::time::{Duration, Instant};
 
 use amaters_cluster_host_tests::damage::snapshots;
 use amaters_cluster_host_tests::process::{Process, Processes, memory, wait_for};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use anyhow::Context as _;
 use rustix::fs::{Advice, fadvise};
 use ukehi::admin::SnapshotView;
 
-use crate::outage::{PauseMeter, StopOnDrop};
+use crate::outage::PauseMeter;
 use crate::{MachineInfo, MedianAndRange, Options};
 
 const VALUE_BYTES: usize = 1024;

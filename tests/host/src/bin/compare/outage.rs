@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use amaters_cluster_host_tests::process::{Process, Processes};
+use amaters_cluster_host_tests::stop::StopOnDrop;
 use clap::ValueEnum;
 
 use crate::MedianAndRange;
@@ -67,15 +68,6 @@ pub(crate) fn measure(event: OutageCause, times: u32, clients: u32) -> anyhow::R
         );
     }
     Ok(())
-}
-
-/// Stops the clients on drop, even if the measurement fails.
-pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Triggers the event once, and returns the outage of each step.
