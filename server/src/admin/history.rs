@@ -154,7 +154,7 @@ impl fmt::Display for RecentEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Leads { node, term } => write!(f, "Node {node} is the leader of term {term}"),
-            Self::LeaderLost { node, .. } => write!(f, "Node {node} failed as the leader"),
+            Self::LeaderLost { node, .. } => write!(f, "Node {node} is no longer the leader"),
             Self::Failed { node } => write!(f, "Node {node} does not respond"),
             Self::Recovered { node } => write!(f, "Node {node} responds again"),
             Self::Joined { node } => write!(f, "Node {node} became a member"),

@@ -43,7 +43,7 @@ await page.waitForFunction(() => Number(document.getElementById('writes').textCo
 console.log(`node ${first} leads, and writes are counted`);
 
 await mood('strained');
-await happened(`Node ${first} failed as the leader`);
+await happened(`Node ${first} is no longer the leader`);
 // The failure may be shown before the election has ended.
 const successor = (old) => {
   const id = /^Node (\d) leads$/.exec(document.getElementById('headline').textContent)?.[1];
