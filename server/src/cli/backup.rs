@@ -74,18 +74,17 @@ pub fn backup(options: &BackupOptions) -> Result<ExitCode> {
     if to.exists() && !is_stream {
         bail!("{} already exists", to.display());
     }
-    let mut refusal = None;
-    for admin in admin {
+    let mut refusals = Vec::new();
+    for admin in credentials::without_trailing_comma(admin) {
         let written = if is_stream { back_up_to_stdout(admin, access) } else { back_up(to, admin, access) };
         match written {
             Ok(code) => return Ok(code),
             // Another attempt would append a second backup to the incomplete one.
             Err(error) if error.is::<PartialOutput>() => return Err(error),
-            Err(error) if refusal.is_none() => refusal = Some(error),
-            Err(_) => {}
+            Err(error) => refusals.push(error),
         }
     }
-    Err(refusal.unwrap_or_else(|| anyhow!("no admin address is given")))
+    Err(super::first_error(refusals).unwrap_or_else(|| anyhow!("no admin address is given")))
 }
 
 fn back_up(to: &Path, admin: &str, access: &AccessArgs) -> Result<ExitCode> {

@@ -49,7 +49,7 @@ pub enum KeyCommands {
         /// The version [default: the latest of the leader's key source]
         #[arg(long, value_name = "NUMBER")]
         version: Option<u32>,
-        /// The nodes' admin addresses: the leader's has to be among them
+        /// Admin addresses of one or more nodes
         #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
         #[arg(value_parser = credentials::admin_address)]
         admin: Vec<String>,

@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Admin addresses and credentials.
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
-    /// The nodes' admin addresses. A change needs the leader's
+    /// Admin addresses of one or more nodes
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_values_t = credentials::default_admin())]
     #[arg(value_parser = credentials::admin_address)]
     admin: Vec<String>,

@@ -243,6 +243,16 @@ impl std::fmt::Display for Advice {
     }
 }
 
+/// Returns the first of the errors of several nodes, and prints those that differ from it.
+fn first_error(errors: Vec<anyhow::Error>) -> Option<anyhow::Error> {
+    let mut errors = errors.into_iter();
+    let first = errors.next()?;
+    for text in errors.map(|error| explain(&error)).filter(|text| *text != explain(&first)) {
+        output::write_error(format_args!("{text}"));
+    }
+    Some(first)
+}
+
 fn explain(error: &anyhow::Error) -> String {
     let advice = match error.downcast_ref::<Advice>() {
         Some(advice) => Some(advice.0.to_owned()),

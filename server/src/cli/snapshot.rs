@@ -84,10 +84,7 @@ pub fn command(command: &SnapshotCommand) -> Result<ExitCode> {
         SnapshotCommand::List { dir } => list(dir),
         SnapshotCommand::Verify { dir, keys } => verify(dir, keys),
         SnapshotCommand::Inspect { path, keys, cluster } => inspect::inspect(path, keys, cluster),
-        SnapshotCommand::Create { admin, access } => {
-            let admin = credentials::without_trailing_comma(admin);
-            admin.iter().try_for_each(|admin| create(admin, access)).map(|()| ExitCode::SUCCESS)
-        }
+        SnapshotCommand::Create { admin, access } => create_all(credentials::without_trailing_comma(admin), access),
     }
 }
 
@@ -273,8 +270,22 @@ impl SnapshotCheck {
     }
 }
 
-fn create(admin: &str, access: &AccessArgs) -> Result<()> {
+/// Asks each node, also after one has failed.
+fn create_all(admin: &[String], access: &AccessArgs) -> Result<ExitCode> {
     credentials::apply(access)?;
+    let mut errors = Vec::new();
+    for address in admin {
+        match create(address) {
+            Ok(outcome) if admin.len() > 1 => println!("{outcome} (at {address})"),
+            Ok(outcome) => println!("{outcome}"),
+            Err(error) => errors.push(error),
+        }
+    }
+    super::first_error(errors).map_or(Ok(ExitCode::SUCCESS), Err)
+}
+
+/// Returns the outcome in words.
+fn create(admin: &str) -> Result<String> {
     let ask = || credentials::agent(ANSWER).post(credentials::url(admin, "snapshots")).send_empty();
     let request = with_wait_notice("the node to write the snapshot", ask);
     let mut response = request.map_err(|error| anyhow!("the node at {admin}: {}", in_words(&error)))?;
@@ -282,8 +293,7 @@ fn create(admin: &str, access: &AccessArgs) -> Result<()> {
     let body =
         response.body_mut().read_to_string().map_err(|error| anyhow!("the node at {admin}: {}", in_words(&error)))?;
     if code.as_u16() == 202 {
-        println!("a snapshot is being taken: `ukehi status --json` tells when it is durable");
-        return Ok(());
+        return Ok("a snapshot is being taken: `ukehi status --json` tells when it is durable".to_owned());
     }
     if !code.is_success() {
         bail!(
@@ -291,13 +301,12 @@ fn create(admin: &str, access: &AccessArgs) -> Result<()> {
             reason(&body).unwrap_or_else(|| format!("it answered {code}"))
         );
     }
-    match serde_json::from_str::<Option<SnapshotView>>(&body).context("the answer does not describe a snapshot")? {
+    Ok(match serde_json::from_str(&body).context("the answer does not describe a snapshot")? {
         Some(SnapshotView { index, term, bytes }) => {
-            println!("snapshot up to entry {index} of term {term}: {bytes} bytes");
+            format!("snapshot up to entry {index} of term {term}: {bytes} bytes")
         }
-        None => println!("the log is empty: there is nothing to take a snapshot of"),
-    }
-    Ok(())
+        None => "the log is empty: there is nothing to take a snapshot of".to_owned(),
+    })
 }
 
 fn table(found: &[Snapshot], mut verdict: impl FnMut(&Snapshot) -> String) -> Table {

@@ -12,7 +12,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::process::{Processes, restore, said, ukehi, wait_until};
+use amaters_cluster_host_tests::process::{Processes, free_ports, restore, said, ukehi, wait_until};
 use redis::TypedCommands as _;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
@@ -302,4 +302,18 @@ fn an_admin_address_may_be_the_url_of_the_page() {
         let (done, words) = said(ukehi().args(command).args(["--admin", &format!("https://{address}")]));
         assert!(!done && words.contains("leave out https://, and add --ca"), "{command:?}: {words}");
     }
+}
+
+#[test]
+fn a_node_that_is_down_hides_neither_the_results_nor_the_errors_of_others() {
+    let cluster = Processes::start(1);
+    let (running, [down, also_down]) = (cluster.admin_addresses(), free_ports());
+    let (done, words) = said(ukehi().args(["snapshot", "create", "--admin", &format!("{down},{running}")]));
+    assert!(!done && words.contains(&format!("the node at {down}")), "{words}");
+    assert!(words.contains(&format!(" bytes (at {running})")), "{words}");
+
+    let mut backup = ukehi();
+    backup.args(["backup", "--admin", &format!("{down},{also_down}"), "--to"]).arg(cluster.directory().join("backup"));
+    let (done, words) = said(&mut backup);
+    assert!(!done && [down, also_down].iter().all(|address| words.contains(&address.to_string())), "{words}");
 }

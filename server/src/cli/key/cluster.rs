@@ -25,7 +25,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// What to do if nodes lack the new key.
 const HAND_OUT_KEYS: Advice = Advice(
-    "copy the new key file to all nodes. Where a systemd service passes it on, also run `sudo systemctl reload ukehi`, or \
+    "`ukehi key list --admin` shows each node's versions. Start voters that don't answer. After `ukehi key add-version`, \
+     copy the new key file to all nodes. Where a systemd service passes it on, also run `sudo systemctl reload ukehi`, or \
      restart the service. Then try again",
 );
 
