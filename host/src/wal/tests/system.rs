@@ -72,8 +72,9 @@ fn inspection_distinguishes_torn_from_damaged() {
     let clean = fs::read(&file).unwrap();
 
     let mut torn = clean.clone();
-    let end = torn.iter().rposition(|byte| *byte != 0).unwrap();
-    torn[end] ^= 1;
+    let end = usize::try_from(wal::inspect(&dir.path().join("wal")).unwrap().segments[0].bytes).unwrap();
+    // The checksum is random. Its last byte must change, and not to zero, which counts as unwritten.
+    torn[end - 1] = if torn[end - 1] == 1 { 2 } else { 1 };
     fs::write(&file, &torn).unwrap();
     let seen = wal::inspect(&dir.path().join("wal")).unwrap();
     assert!(
