@@ -72,7 +72,8 @@ fn a_release_is_written_after_its_compaction_is_durable() {
     journal.submit(41, &compaction(41)).unwrap();
     journal.write_all().unwrap();
     let (mut compacted, mut released) = (0, 0);
-    let walked = WalReader::on(Arc::new(disk.clone()), dir()).read(|Located { record, .. }| {
+    // A copy, because another thread is removing the released segments.
+    let walked = WalReader::on(Arc::new(disk.copy()), dir()).read(|Located { record, .. }| {
         match record.body {
             Body::Compact { .. } => compacted = record.sequence,
             Body::Release { .. } => released = record.synced,
