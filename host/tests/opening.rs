@@ -124,7 +124,7 @@ async fn a_dropped_future_only_loses_the_answer() {
         let hurried = tokio::time::timeout(Duration::ZERO, handle.propose(vec!["INCR a".into()])).await;
         drop(hurried);
     }
-    // A query could overtake commands whose outcome nobody knows yet. A command comes after them.
+    // A query could overtake commands that are not committed yet. A command comes after them.
     let last = handle.propose(vec!["INCR a".into()]).await.pop().expect("one outcome");
     assert_eq!(last.expect("it commits").result, "51");
 }

@@ -58,7 +58,7 @@ fn pipelined_keys_commands_delay_neither_clients_nor_heartbeats() {
         assert!(longest < IN_TIME, "a small request took {longest:?}");
         leader.status().expect("it answers").term == term
     });
-    assert!(keeps_the_lead, "somebody lost the lead in each round");
+    assert!(keeps_the_lead, "there was an election in each round");
 }
 
 #[test]
