@@ -1,4 +1,4 @@
-//! A journal with damaged files, and all that reads it: see `tests/src/damaged/journal.rs`, which a
+//! A journal with damaged files, and all that reads it: see `tests/harness/src/damaged/journal.rs`, which a
 //! plain test runs over the corpus that is kept.
 #![no_main]
 
@@ -11,10 +11,10 @@ use std::sync::LazyLock;
 mod wal;
 
 #[allow(dead_code, reason = "shared with the other targets")]
-#[path = "../../tests/src/fuzzing/bytes.rs"]
+#[path = "../../tests/sim/src/fuzzing/bytes.rs"]
 mod bytes;
 
-#[path = "../../tests/host/src/damaged/journal.rs"]
+#[path = "../../tests/harness/src/damaged/journal.rs"]
 mod journal;
 
 /// `TMPDIR` says where: best in memory.

@@ -1,11 +1,13 @@
 //! Compiles the core for the sandbox, with a suitable toolchain.
 //!
-//! Both the host's build script and `cargo xtask` include this file, so they find the same
-//! toolchain. It has no dependencies.
+//! The build scripts of the host and of the tests, and `cargo xtask`, include this file, so they find
+//! the same toolchain. It has no dependencies.
 //!
 //! The target is `wasm32-unknown-unknown`. Its standard library is installed with the toolchain
 //! (`rustup target add`), or compiled from the sources that a distribution packages with its
 //! compiler (Debian's `rust-web-src`).
+
+#![allow(dead_code, reason = "each program that includes this file builds only some of the guests")]
 
 use std::env;
 use std::ffi::OsString;
@@ -84,7 +86,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// The command that failed. The compiler's output goes to standard error.
-    #[allow(dead_code, reason = "xtask compiles the core only if it can make a component of it")]
     pub(crate) fn compile_core(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
         self.compile(workspace, target_dir, &[&CORE[..], &["--lib", "--features", "component"]].concat(), "")?;
         Ok(target_dir.join(TARGET).join("component").join("amaters_cluster_core.wasm"))
@@ -95,7 +96,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// As [`Self::compile_core`].
-    #[allow(dead_code, reason = "of those that include this file, only xtask builds it")]
     pub(crate) fn compile_earlier_core(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
         let what = ["--example", "earlier", "--features", "component,earlier-version"];
         let level = ["--config", "profile.component.package.amaters-cluster-core.opt-level='s'"];
@@ -107,7 +107,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// As [`Self::compile_core`].
-    #[allow(dead_code, reason = "of those that include this file, only xtask builds it")]
     pub(crate) fn compile_kv(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
         let what = ["--package", "ukehi-kv", "--profile", "component", "--lib", "--features", "component"];
         self.compile(workspace, target_dir, &what, "")?;
@@ -118,7 +117,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// As [`Self::compile_core`].
-    #[allow(dead_code, reason = "of those that include this file, only xtask builds the page")]
     pub(crate) fn compile_page(&self, workspace: &Path, target_dir: &Path) -> Result<PathBuf, String> {
         self.compile(workspace, target_dir, &["--package", "ukehi-play", "--profile", "page", "--lib"], "")?;
         Ok(target_dir.join(TARGET).join("page").join("ukehi_play.wasm"))
@@ -128,7 +126,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// As [`Self::compile_core`].
-    #[allow(dead_code, reason = "of those that include this file, only xtask builds apps")]
     pub(crate) fn compile_app(&self, workspace: &Path, target_dir: &Path, package: &str) -> Result<PathBuf, String> {
         self.compile(workspace, target_dir, &["--quiet", "--package", package, "--profile", "component", "--lib"], "")?;
         Ok(target_dir.join(TARGET).join("component").join(package.replace('-', "_")).with_extension("wasm"))
@@ -139,7 +136,6 @@ impl Toolchain {
     ///
     /// # Errors
     /// As [`Self::compile_core`].
-    #[allow(dead_code, reason = "of those that include this file, only xtask builds examples")]
     pub(crate) fn compile_example(&self, workspace: &Path, target_dir: &Path, name: &str) -> Result<PathBuf, String> {
         let what = [&CORE[..], &["--example", name]].concat();
         self.compile(workspace, target_dir, &what, "-Ctarget-feature=+simd128")?;
@@ -179,6 +175,13 @@ impl Toolchain {
         }
         command
     }
+}
+
+/// The guests' target folder, for a build script. All profiles share it, since the guests are the same
+/// in each, and compiling their standard library takes a minute.
+pub(crate) fn shared_target_dir(out_dir: &Path) -> PathBuf {
+    // `OUT_DIR` is `target/<profile>/build/<package>/out`.
+    out_dir.ancestors().nth(4).unwrap_or(out_dir).join("guest")
 }
 
 /// Flags that replace local paths in panic messages, so that a compiler produces the same bytes on

@@ -49,7 +49,7 @@ fn component(out_dir: &Path, is_packaged: bool) -> Result<Vec<u8>, Box<dyn Error
         println!("cargo::rerun-if-changed={}", workspace.join(path).display());
     }
     let toolchain = guest::Toolchain::find().ok_or(guest::HOW_TO_SET_UP)?;
-    let module = toolchain.compile_core(&workspace, &guest_dir(out_dir))?;
+    let module = toolchain.compile_core(&workspace, &guest::shared_target_dir(out_dir))?;
     Ok(ComponentEncoder::default().module(&fs::read(module)?)?.validate(true).encode()?)
 }
 
@@ -85,11 +85,4 @@ pub mod with_witness {{
 }}
 "#
     )
-}
-
-/// A directory that all profiles of the host share, since the guest is the same in each, and
-/// compiling its standard library takes a minute.
-fn guest_dir(out_dir: &Path) -> PathBuf {
-    // `OUT_DIR` is `target/<profile>/build/<package>/out`.
-    out_dir.ancestors().nth(4).unwrap_or(out_dir).join("guest")
 }

@@ -16,6 +16,8 @@ pub mod host;
 pub mod replay;
 pub mod scenarios;
 pub mod simulation;
+#[cfg(test)]
+mod tests;
 pub mod view;
 
 use amaters_cluster_core::NodeId;

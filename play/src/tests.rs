@@ -1,11 +1,11 @@
 //! Tests the scenarios with the real core, and replays that go back and forth in time.
 
+use crate::actions::Action;
+use crate::replay::Replay;
+use crate::scenarios::SCENARIOS;
+use crate::simulation::WriteOutcome;
+use crate::view::{ClusterView, History};
 use amaters_cluster_core::NodeId;
-use ukehi_play::actions::Action;
-use ukehi_play::replay::Replay;
-use ukehi_play::scenarios::SCENARIOS;
-use ukehi_play::simulation::WriteOutcome;
-use ukehi_play::view::{ClusterView, History};
 
 const SECOND: u64 = 1_000_000;
 

@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use amaters_cluster_core::message::Message;
 use amaters_cluster_core::{ClusterId, Config, NodeId};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
 
-#[path = "bootstrap/from_log.rs"]
 mod from_log;
-#[path = "bootstrap/identity.rs"]
 mod identity;
-#[path = "bootstrap/lost_disks.rs"]
 mod lost_disks;
-#[path = "bootstrap/old_copies.rs"]
 mod old_copies;
 
 const NODE_1: NodeId = NodeId(1);

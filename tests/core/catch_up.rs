@@ -5,17 +5,12 @@
 use std::time::Duration;
 
 use amaters_cluster_core::{Config, LogIndex, NodeId};
-use amaters_cluster_tests::cluster::{Cluster, InFlight, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, InFlight, RequestOutcome};
 
-#[path = "catch_up/forwarding.rs"]
 mod forwarding;
-#[path = "catch_up/journals.rs"]
 mod journals;
-#[path = "catch_up/links.rs"]
 mod links;
-#[path = "catch_up/load.rs"]
 mod load;
-#[path = "catch_up/mutations.rs"]
 mod mutations;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use amaters_cluster_core::failover::{FailoverConfig, FailoverCoordinator, FailoverEvent};
 use amaters_cluster_core::mutations::Mutation;
 use amaters_cluster_core::{FailureEvent, NodeId, Term};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::cluster::{Cluster, NodeEvent};
+use ukehi_sim::mutations::assert_detected;
 
 const SECOND: Duration = Duration::from_secs(1);
 const NODE_1: NodeId = NodeId(1);

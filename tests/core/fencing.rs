@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use amaters_cluster_core::fencing::{FencingToken, FencingTokenState};
 use amaters_cluster_core::{EntryId, LogIndex, NodeId, Token};
-use amaters_cluster_tests::cluster::{Cluster, RequestOutcome};
 use fastrand::Rng;
 use ukehi_kv::{KeyValue, Reply, Slice, Write};
+use ukehi_sim::cluster::{Cluster, RequestOutcome};
 
 const FENCES: [&str; 3] = ["a", "b", "c"];
 

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use amaters_cluster_tests::fuzzing;
+use ukehi_sim::fuzzing;
 
 #[test]
 fn a_node_survives_the_fuzz_corpus() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/envelopes");
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/envelopes");
     let mut stories = 0;
     for file in fs::read_dir(&corpus).expect("the corpus is kept") {
         fuzzing::run(&fs::read(file.expect("the corpus can be listed").path()).expect("a story can be read"));

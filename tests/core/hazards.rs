@@ -8,8 +8,8 @@ use std::time::Duration;
 use amaters_cluster_core::message::{Envelope, HeartbeatRequest, Message};
 use amaters_cluster_core::mutations::Mutation;
 use amaters_cluster_core::{EntryId, Input, NodeId, NodeState, PersistentState, Term, Ticket, wire};
-use amaters_cluster_tests::cluster::{Cluster, RequestOutcome};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::cluster::{Cluster, RequestOutcome};
+use ukehi_sim::mutations::assert_detected;
 
 /// The hazards by their numbers. Each row is the name of a test.
 const ROWS: &[&str] = &[
@@ -352,9 +352,9 @@ fn commands(cluster: &Cluster, id: NodeId) -> Vec<String> {
 
 /// The names of all tests in the workspace that begin with the number of a row.
 fn names_of_hazard_tests() -> Vec<String> {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut names = Vec::new();
-    for folder in ["core", "host/src", "host/tests", "kv/src", "server/src", "tests/host", "tests/src", "tests/tests"] {
+    for folder in ["core", "host/src", "kv/src", "server/src", "tests/core", "tests/sim", "tests/system"] {
         collect(&workspace.join(folder), &mut names);
     }
     names

@@ -7,11 +7,9 @@ use amaters_cluster_core::message::{Envelope, Message, TimeoutNowRequest};
 use amaters_cluster_core::{
     ConfigState, Input, LogIndex, Member, MemberRole, MembershipChange, NodeId, NodeState, Rejection, wire,
 };
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
 
-#[path = "members/mutations.rs"]
 mod mutations;
-#[path = "members/steps.rs"]
 mod steps;
 use steps::{hold_answer, until};
 

@@ -2,8 +2,8 @@
 //! are detected.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::long_searches;
-use amaters_cluster_tests::model::{SearchBounds, SearchReport, explore, explore_nearest};
+use ukehi_sim::long_searches;
+use ukehi_sim::model::{SearchBounds, SearchReport, explore, explore_nearest};
 
 const BOUNDS: SearchBounds = SearchBounds {
     nodes: 2,

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use amaters_cluster_core::SUPPORTED_LEVEL;
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::sim::{FailedRun, RunSettings, Situation, Situations, replay, run, search};
+use ukehi_sim::sim::{FailedRun, RunSettings, Situation, Situations, replay, run, search};
 
 /// Runs without special situations, which are the fastest.
 const ORDINARY: RunSettings = RunSettings { situations: Some(Situations::NONE), ..RunSettings::new(0) };

@@ -12,7 +12,7 @@ use amaters_cluster_core::{
     ChainPoint, ChainSpan, ClusterConfig, ClusterId, ConfigState, DirectoryId, EntryId, FeatureLevel, GroupId, Instant,
     KeyVersion, LogIndex, LogTime, NodeId, Rejection, SessionId, Term, Timestamp, wire,
 };
-use amaters_cluster_tests::cluster::key_of;
+use ukehi_sim::cluster::key_of;
 
 /// Names and bytes of the messages, as version 0.2.0 has encoded them.
 const RELEASED: &str = include_str!("released_messages/0.2.0.txt");

@@ -1,9 +1,9 @@
 //! Runs the scripts in `scripts/`. Each script is a scenario with its reviewed output. See
-//! [`amaters_cluster_tests::script`] for the commands.
+//! [`ukehi_sim::script`] for the commands.
 
 use std::path::{Path, PathBuf};
 
-use amaters_cluster_tests::script::Script;
+use ukehi_sim::script::Script;
 
 /// Reports all scripts whose output differs, not only the first.
 #[test]

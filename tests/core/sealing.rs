@@ -8,23 +8,15 @@ use amaters_cluster_core::{
     EncryptedPayload, EncryptionStatus, EntryId, KeyVersion, LogEntry, LogIndex, LogLevel, NodeId, Operation, Term,
     wire,
 };
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent};
+use ukehi_sim::cluster::{Cluster, NodeEvent};
 
-#[path = "sealing/divergence.rs"]
 mod divergence;
-#[path = "sealing/mutations.rs"]
 mod mutations;
-#[path = "sealing/on_disk.rs"]
 mod on_disk;
-#[path = "sealing/on_its_way.rs"]
 mod on_its_way;
-#[path = "sealing/rotation.rs"]
 mod rotation;
-#[path = "sealing/secrets.rs"]
 mod secrets;
-#[path = "sealing/snapshots.rs"]
 mod snapshots;
-#[path = "sealing/without_a_key.rs"]
 mod without_a_key;
 
 const SECOND: Duration = Duration::from_secs(1);

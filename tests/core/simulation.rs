@@ -1,8 +1,8 @@
 //! The default simulation: thousands of runs pass and take every rare path.
 
-use amaters_cluster_tests::long_searches;
-use amaters_cluster_tests::sim::coverage::Coverage;
-use amaters_cluster_tests::sim::{DEFAULT_SEEDS, RunSettings, Situations, replay, run, search};
+use ukehi_sim::long_searches;
+use ukehi_sim::sim::coverage::Coverage;
+use ukehi_sim::sim::{DEFAULT_SEEDS, RunSettings, Situations, replay, run, search};
 
 /// The runs that are always made. Further ones follow until all rare paths were taken.
 const LEAST_RUNS: u64 = 2000;

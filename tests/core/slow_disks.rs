@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use amaters_cluster_core::{Input, NodeId, NodeState, Operation, Rejection, Ticket};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
 
-#[path = "slow_disks/mutations.rs"]
 mod mutations;
 
 const STEP: Duration = Duration::from_millis(5);

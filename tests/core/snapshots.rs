@@ -9,18 +9,13 @@ use amaters_cluster_core::{
     Effect, EntryId, Input, LogIndex, Member, MembershipChange, Node, NodeId, NodeState, Rejection, SessionChange,
     SnapshotError, StoredSnapshot, Term, wire,
 };
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::mutations::assert_detected;
 
-#[path = "snapshots/joining.rs"]
 mod joining;
-#[path = "snapshots/repairs.rs"]
 mod repairs;
-#[path = "snapshots/restarts.rs"]
 mod restarts;
-#[path = "snapshots/space.rs"]
 mod space;
-#[path = "snapshots/starts.rs"]
 mod starts;
 
 const SECOND: Duration = Duration::from_secs(1);

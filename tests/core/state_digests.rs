@@ -9,16 +9,12 @@ use amaters_cluster_core::{
     Config, FeatureLevel, KeyVersion, LogIndex, LogLevel, Member, MembershipChange, NodeId, Rejection, SUPPORTED_LEVEL,
     SessionChange, StateStatus, Status,
 };
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome, digest_of, encryption};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome, digest_of, encryption};
+use ukehi_sim::mutations::assert_detected;
 
-#[path = "state_digests/copies.rs"]
 mod copies;
-#[path = "state_digests/members.rs"]
 mod members;
-#[path = "state_digests/requests.rs"]
 mod requests;
-#[path = "state_digests/stored_values.rs"]
 mod stored_values;
 
 const SECOND: Duration = Duration::from_secs(1);

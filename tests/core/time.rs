@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use amaters_cluster_core::message::{Envelope, Message, TimeNotice};
 use amaters_cluster_core::{FeatureLevel, Input, LogIndex, LogLevel, NodeId, Term, Timestamp, Token, wire};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent};
+use ukehi_sim::cluster::{Cluster, NodeEvent};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use amaters_cluster_core::message::Message;
 use amaters_cluster_core::mutations::Mutation;
 use amaters_cluster_core::{Input, NodeId, NodeState, Rejection, SessionStamp};
-use amaters_cluster_tests::cluster::{Cluster, RequestOutcome};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::cluster::{Cluster, RequestOutcome};
+use ukehi_sim::mutations::assert_detected;
 
 const SECOND: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_millis(10);

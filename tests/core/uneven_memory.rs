@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use amaters_cluster_core::{Config, NodeId, Rejection, SnapshotPolicy, Token};
-use amaters_cluster_tests::cluster::{Cluster, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, RequestOutcome};
 
 const MS: Duration = Duration::from_millis(1);
 const NODE_1: NodeId = NodeId(1);

@@ -1,10 +1,10 @@
 //! Rolling upgrades (h80 in `hazards.rs`): the members of a cluster agree on the feature level that
-//! all of them support. `host/tests/processes.rs` tests the same with two builds of the program.
+//! all of them support. `tests/system/processes.rs` tests the same with two builds of the program.
 
 use std::time::Duration;
 
 use amaters_cluster_core::{FeatureLevel, JournalError, Member, MembershipChange, NodeId, SUPPORTED_LEVEL};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,20 +1,15 @@
 //! Two nodes and a witness: what an operator sees in each failure, and random runs.
 
-#[path = "witness/failures.rs"]
 mod failures;
-#[path = "witness/members.rs"]
 mod members;
-#[path = "witness/objects.rs"]
 mod objects;
-#[path = "witness/rules.rs"]
 mod rules;
-#[path = "witness/simulation.rs"]
 mod simulation;
 
 use std::time::Duration;
 
 use amaters_cluster_core::{Config, Node, NodeId, WitnessState};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome, WitnessSettings};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome, WitnessSettings};
 
 const NODE_1: NodeId = NodeId(1);
 const NODE_2: NodeId = NodeId(2);

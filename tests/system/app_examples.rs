@@ -1,17 +1,14 @@
 //! The components of examples/apps, made by three toolchains, run unchanged on three nodes while
 //! leaders are killed. `cargo xtask apps` builds them.
 
-#[path = "app_examples/clients.rs"]
 mod clients;
-#[path = "app_examples/cluster.rs"]
 mod cluster;
-#[path = "app_examples/shop.rs"]
 mod shop;
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 
-use amaters_cluster_host_tests::process::wait_until;
+use ukehi_harness::process::wait_until;
 
 use clients::{Client, Outcome};
 use cluster::Cluster;

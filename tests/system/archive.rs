@@ -1,6 +1,5 @@
 //! Restores earlier states of a cluster from a backup and the archives of its nodes, with real
 //! processes.
-#![cfg(unix)]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,11 +11,11 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use amaters_cluster::archive::archive_files;
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{Process, Processes, said, ukehi, wait_until};
-use amaters_cluster_host_tests::ram_disk::RamDisk;
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands as _, Connection, RedisResult, cmd};
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::process::{Process, Processes, said, ukehi, wait_until};
+use ukehi_harness::ram_disk::RamDisk;
+use ukehi_harness::stop::StopOnDrop;
 
 /// Starts a cluster whose nodes archive in one directory.
 fn start(nodes: u64, archive: &Path) -> Processes {

@@ -1,13 +1,12 @@
 //! Backups of a running cluster, and new clusters restored from them, with real processes.
-#![cfg(unix)]
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use amaters_cluster_host_tests::damage::with_other_digest;
-use amaters_cluster_host_tests::process::{Processes, free_ports, restore, said, ukehi, wait_until};
 use redis::TypedCommands as _;
+use ukehi_harness::damage::with_other_digest;
+use ukehi_harness::process::{Processes, free_ports, restore, said, ukehi, wait_until};
 
 fn backup(cluster: &Processes, node: u64, to: &Path) -> (bool, String) {
     said(ukehi().arg("backup").arg("--to").arg(to).args(["--admin", &cluster.node(node).admin.to_string()]))

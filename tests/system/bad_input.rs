@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Output;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{PATIENCE, Processes, STEADY, ukehi, wait_until};
 use redis::Commands;
 use ukehi::admin::RoleView;
+use ukehi_harness::process::{PATIENCE, Processes, STEADY, ukehi, wait_until};
 
 /// Runs `ukehi` to its end, since an error must not leave a node running.
 fn run(arguments: &[&str]) -> Output {

@@ -1,8 +1,8 @@
 //! Nodes whose address in the log is wrong, because they have moved or it was mistyped. A node with
 //! a correct address for the others lets the cluster connect again.
 
-use amaters_cluster_host_tests::process::{Processes, wait_until};
 use redis::Commands as _;
+use ukehi_harness::process::{Processes, wait_until};
 
 /// Stops all nodes, and restarts them with new addresses for these ids. The `--peer` flags of all
 /// nodes name the new addresses, but the log still has the old ones.

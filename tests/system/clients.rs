@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::external_programs::{ExternalPrograms, skip, words};
-use amaters_cluster_host_tests::process::{Processes, wait_until};
 use redis::{Commands, ExistenceCheck, SetExpiry, SetOptions, cmd};
+use ukehi_harness::external_programs::{ExternalPrograms, skip, words};
+use ukehi_harness::process::{Processes, wait_until};
 
 #[test]
 fn python_programs_work_unchanged() {

@@ -1,8 +1,8 @@
 //! Databases 0 to 15, with real processes.
 
-use amaters_cluster_host_tests::process::Version::{Present, Previous};
-use amaters_cluster_host_tests::process::{Processes, wait_until};
 use redis::{Client, Commands, Connection, RedisResult, cmd};
+use ukehi_harness::process::Version::{Present, Previous};
+use ukehi_harness::process::{Processes, wait_until};
 
 fn connect(cluster: &Processes, id: u64, database: u64) -> RedisResult<Connection> {
     Client::open(format!("redis://{}/{database}", cluster.node(id).client))?.get_connection()

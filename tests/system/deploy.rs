@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use amaters_cluster_host_tests::external_programs::{skip, words as said_by};
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
+use ukehi_harness::external_programs::{skip, words as said_by};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 #[test]
 fn dashboard_and_alerts_use_existing_metrics() {

@@ -3,7 +3,7 @@
 use amaters_cluster::engine::SandboxLimits;
 use amaters_cluster::snapshot::MemorySnapshots;
 use amaters_cluster::{Command, MemoryNetwork, MemoryPersistence, NodeState, RaftConfig, RaftError, RaftNode};
-use amaters_cluster_host_tests::process::{PATIENCE, wait_until};
+use ukehi_harness::process::{PATIENCE, wait_until};
 
 /// Settings with which a request outlasts elections and long replays on a slow machine.
 fn patient(config: RaftConfig) -> RaftConfig {

@@ -4,14 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::damage::snapshots;
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Processes, wait_until};
-use amaters_cluster_host_tests::ram_disk::RamDisk;
 use redis::TypedCommands as _;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::Signal;
+use ukehi_harness::damage::snapshots;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Processes, wait_until};
+use ukehi_harness::ram_disk::RamDisk;
 
 const SMALL: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "256KiB"];
 const SIZE: LoadSize = LoadSize { writers: 8, keys: 32, value: 4096 };

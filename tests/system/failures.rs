@@ -1,7 +1,7 @@
 //! How embedding programs and operators learn of failures and leader changes.
 
 use amaters_cluster::{FailoverEvent, FailureEvent, MemoryNetwork, NodeEvent, NodeState, RaftConfig, RaftNode};
-use amaters_cluster_host_tests::process::{Processes, wait_until};
+use ukehi_harness::process::{Processes, wait_until};
 
 #[test]
 fn embedding_programs_are_redirected_to_the_new_leader() {

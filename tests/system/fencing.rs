@@ -1,6 +1,6 @@
 //! Fencing tokens protect a key at every node of a real cluster.
 
-use amaters_cluster_host_tests::process::Processes;
+use ukehi_harness::process::Processes;
 
 #[test]
 fn a_former_lock_holder_cannot_write_at_any_node() {

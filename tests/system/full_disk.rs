@@ -1,11 +1,11 @@
 //! Real processes with a full disk: writes are refused while reads continue, and writes resume once
 //! there is space.
 
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
-use amaters_cluster_host_tests::ram_disk::RamDisk;
 use redis::{Connection, RedisResult};
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Process, Processes, wait_until};
+use ukehi_harness::ram_disk::RamDisk;
 
 const FLAGS: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "1MiB"];
 /// The size of the small disks in MiB: enough for three segments and the snapshots.

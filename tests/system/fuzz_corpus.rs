@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use amaters_cluster_host_tests::damaged::{journal, snapshot};
+use ukehi_harness::damaged::{journal, snapshot};
 
 /// Passes each input in the corpus of a fuzz target to `tell`, and then some random ones.
 fn for_each(target: &str, at_random: u32, mut tell: impl FnMut(&[u8])) {

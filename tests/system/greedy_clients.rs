@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::greedy::Latencies;
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes};
 use redis::{Commands as _, Connection, RedisResult, cmd};
+use ukehi_harness::greedy::Latencies;
+use ukehi_harness::process::{PATIENCE, Process, Processes};
 
 /// The limit for the latency of other clients: half of the time limit of a request.
 const IN_TIME: Duration = Duration::from_secs(1);

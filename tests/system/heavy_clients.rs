@@ -5,10 +5,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::greedy::{GreedyClients, Latencies};
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, memory, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::greedy::{GreedyClients, Latencies};
+use ukehi_harness::process::{PATIENCE, Process, Processes, memory, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
 /// The limit for 99% of small requests.
 const SOON: Duration = Duration::from_millis(50);

@@ -3,16 +3,12 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::Commands;
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
-#[path = "keys/aes.rs"]
 mod aes;
-#[path = "keys/offline.rs"]
 mod offline;
-#[path = "keys/rotation.rs"]
 mod rotation;
-#[path = "keys/secrecy.rs"]
 mod secrecy;
 
 #[test]

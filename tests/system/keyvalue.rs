@@ -1,5 +1,5 @@
 //! A real component calls `wasi:keyvalue`, with its data in a node of this process or in a cluster
-//! of other processes. `cargo xtask apps` builds the components.
+//! of other processes.
 
 mod contract;
 mod guest;

@@ -8,9 +8,9 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::closed_loop::{ClosedLoop, Load};
-use amaters_cluster_host_tests::limit::{self, Settings};
-use amaters_cluster_host_tests::process::{PATIENCE, free_ports, wait_until};
+use ukehi_harness::closed_loop::{ClosedLoop, Load};
+use ukehi_harness::limit::{self, Settings};
+use ukehi_harness::process::{PATIENCE, free_ports, wait_until};
 
 const REQUEST: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
 const ANSWER: &[u8] = b"+OK\r\n";

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::Commands;
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 /// Starts the node again with the same flags and an empty disk.
 fn replace_disk(cluster: &mut Processes, id: u64) {

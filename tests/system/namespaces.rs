@@ -5,13 +5,12 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use amaters_cluster::encryption::create_key_file;
-use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{said, ukehi, wait_until};
 use redis::{Commands, RedisResult};
 use ukehi::admin::{RoleView, StatusView};
+use ukehi_harness::certificates::Certificates;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::process::{said, ukehi, wait_until};
 
-#[path = "namespaces/network.rs"]
 mod network;
 use network::{Network, address};
 

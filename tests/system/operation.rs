@@ -1,6 +1,5 @@
 //! Nodes and commands under operators and service managers: signals, pipes, full disks for log
 //! files, low resource limits, and new file systems.
-#![cfg(unix)]
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -11,10 +10,10 @@ use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::process::{Processes, free_ports, restore, said, ukehi, wait_until};
 use redis::TypedCommands as _;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use ukehi_harness::certificates::Certificates;
+use ukehi_harness::process::{Processes, free_ports, restore, said, ukehi, wait_until};
 
 const ANY_PORTS: [&str; 6] = ["--listen", "127.0.0.1:0", "--client", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
 

@@ -5,12 +5,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, STEADY, ukehi, wait_until};
-use amaters_cluster_host_tests::standstill::StandstillProbe;
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, ConnectionLike};
 use rustix::process::Signal;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::process::{PATIENCE, Process, Processes, STEADY, ukehi, wait_until};
+use ukehi_harness::standstill::StandstillProbe;
+use ukehi_harness::stop::StopOnDrop;
 
 #[test]
 fn any_node_serves_any_client() {

@@ -2,10 +2,12 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
 use std::process::{Child, Command};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+
+use ukehi_harness::built;
+use ukehi_harness::process::ukehi;
 
 const README: &str = include_str!("../../README.md");
 
@@ -36,13 +38,12 @@ impl ReadmeShell {
         match words[..] {
             ["cargo", "xtask", "test" | "apps"] => {} // the first one runs the second, and this test
             ["cargo", "xtask", "demo"] => self.says(&["demo"], "acknowledged 10000, lost 0"),
-            ["cargo", "run", "--release", "--", "start", ..] => self.start(&words[4..]),
-            ["cargo", "run", "--release", "--", "status"] => {
+            ["cargo", "run", "--", "start", ..] => self.start(&words[3..]),
+            ["cargo", "run", "--", "status"] => {
                 self.says(&["status", "--admin", &self.admin.to_string()], "leader");
             }
-            ["cargo", "run", "--release", "--", "app", "deploy", file, ref flags @ ..] => {
-                let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..").join(&file["target/".len()..]);
-                let (built, admin) = (built.display().to_string(), self.admin.to_string());
+            ["cargo", "run", "--", "app", "deploy", "target/apps/counter.wasm", ref flags @ ..] => {
+                let (built, admin) = (built::component("counter").display().to_string(), self.admin.to_string());
                 self.says(&[&["app", "deploy", &built, "--admin", &admin], flags].concat(), "counter");
             }
             ["curl", url] => {
@@ -55,7 +56,7 @@ impl ReadmeShell {
     }
 
     fn ukehi(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ukehi"));
+        let mut command = ukehi();
         command.args(args).current_dir(self.dir.path());
         command
     }

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::counting_clients::CountingClients;
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::pooled_client::PooledClient;
-use amaters_cluster_host_tests::process::Version::{Present, Previous};
-use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
-use amaters_cluster_host_tests::ram_disk::RamDisk;
-use amaters_cluster_host_tests::slow_disk::SlowDisk;
+use ukehi_harness::counting_clients::CountingClients;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::pooled_client::PooledClient;
+use ukehi_harness::process::Version::{Present, Previous};
+use ukehi_harness::process::{Process, Processes, wait_until};
+use ukehi_harness::ram_disk::RamDisk;
+use ukehi_harness::slow_disk::SlowDisk;
 
 /// The longest acceptable pause of a client's writes during restarts.
 const PAUSE: Duration = Duration::from_millis(150);

@@ -1,9 +1,8 @@
 //! After a restore, the new cluster rejects session ids and positions that the old cluster issued
 //! after the backup. Uses real processes.
-#![cfg(unix)]
 
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::{Commands as _, Connection, ErrorKind, RedisResult, Value, cmd};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 /// The position after the newest change.
 fn position(client: &mut Connection) -> i64 {

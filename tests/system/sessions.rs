@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, Connection, RedisResult, cmd};
 use ukehi::client::{Client, Reply};
+use ukehi_harness::process::{PATIENCE, Process, Processes, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
 /// Several clients increment counters of their own and a common one, while three leaders fail in
 /// turn. The client repeats lost attempts by itself, so the counters must exactly match the

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use amaters_cluster::log::{ApplyResult, RestoreError, SnapshotData, StateMachine};
 use amaters_cluster::{EngineKind, MemoryNetwork, NodeState, RaftConfig, RaftError, RaftNode};
 use amaters_cluster_core::{Committed, NodeId, StateDigest};
-use amaters_cluster_host_tests::process::wait_until;
+use ukehi_harness::process::wait_until;
 
 /// A state machine that adds numbers. A test can make it add some of them wrongly.
 struct FaultySum {

@@ -3,9 +3,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use amaters_cluster_host_tests::external_programs::{ExternalPrograms, skip};
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Processes, STEADY};
+use ukehi_harness::external_programs::{ExternalPrograms, skip};
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Processes, STEADY};
 
 #[test]
 fn the_page_shows_a_failed_leader_and_a_restored_disk() {

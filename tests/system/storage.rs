@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use amaters_cluster_host_tests::damage::{flip_in_newest_snapshot, flip_in_wal, snapshots};
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::TypedCommands as _;
+use ukehi_harness::damage::{flip_in_newest_snapshot, flip_in_wal, snapshots};
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 /// Small sizes, so that a test covers many snapshots and segments.
 const SMALL: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "256KiB"];

@@ -6,17 +6,14 @@ use std::thread;
 use std::time::Duration;
 
 use amaters_cluster::tls::renew_certificates;
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{PATIENCE, Processes, said, ukehi, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::Commands as _;
 use ukehi::client::{Client, Nodes, Reply, Watch};
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::process::{PATIENCE, Processes, said, ukehi, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
-#[path = "tls/attacker.rs"]
 mod attacker;
-#[path = "tls/attacks.rs"]
 mod attacks;
-#[path = "tls/users.rs"]
 mod users;
 
 #[test]

@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::{Commands, Connection, RedisResult, cmd, pipe};
+use ukehi_harness::process::{Process, Processes, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
 /// The number of accounts.
 const ACCOUNTS: u64 = 8;

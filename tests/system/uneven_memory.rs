@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{PATIENCE, Process, Processes, wait_until};
 use redis::TypedCommands as _;
+use ukehi_harness::process::{PATIENCE, Process, Processes, wait_until};
 
 const MB: usize = 1_000_000;
 

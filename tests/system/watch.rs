@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{Processes, wait_until};
 use redis::Commands as _;
 use ukehi::client::{ClientError, Watch};
+use ukehi_harness::process::{Processes, wait_until};
 
 /// Longer than the nodes need to elect a leader on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,15 +1,13 @@
 //! Two real nodes and a witness in an S3 server on loopback. Clients write all the time, and no
 //! acknowledged write may be lost.
 
-#[path = "witness/pair.rs"]
 mod pair;
-#[path = "witness/s3.rs"]
 mod s3;
 
 use std::time::Duration;
 
 use amaters_cluster::witness::WitnessState::{Alone, Behind, Missing, Preparing, Unused, Waiting};
-use amaters_cluster_host_tests::process::{Version, said, ukehi, wait_until};
+use ukehi_harness::process::{Version, said, ukehi, wait_until};
 
 use pair::{Pair, kills};
 

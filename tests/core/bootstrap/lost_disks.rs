@@ -3,7 +3,7 @@
 
 use amaters_cluster_core::mutations::Mutation;
 use amaters_cluster_core::{DirectoryId, Member, MemberRole, MembershipChange, Operation, Rejection, wire};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use amaters_cluster_core::message::{InstallProgress, Message};
 use amaters_cluster_core::{Input, wire};
-use amaters_cluster_tests::cluster::NodeEvent;
+use ukehi_sim::cluster::NodeEvent;
 
 use super::*;
 

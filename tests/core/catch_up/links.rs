@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use amaters_cluster_tests::cluster::SlowLink;
+use ukehi_sim::cluster::SlowLink;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Mutation testing of catch-up: bugs that the simulator does not detect, with the reason for each.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
 use super::*;
 

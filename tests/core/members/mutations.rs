@@ -2,7 +2,7 @@
 //! that its test detects it.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
 use super::*;
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use amaters_cluster_core::NodeId;
 use amaters_cluster_core::message::{Envelope, Message};
-use amaters_cluster_tests::cluster::Cluster;
+use ukehi_sim::cluster::Cluster;
 
 /// Steps the cluster until `holds` returns true. Delivers only messages that `passes` accepts; the
 /// others stay in flight.

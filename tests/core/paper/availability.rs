@@ -2,8 +2,8 @@
 
 use amaters_cluster_core::{Config, NodeState};
 
-use crate::messages::{alive, append, appended, heartbeat, id, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{alive, append, appended, heartbeat, id, request_vote, vote};
+use super::subject::TestNode;
 
 /// §5.5: the leader retries AppendEntries requests to a crashed follower indefinitely.
 #[test]

@@ -3,8 +3,8 @@
 
 use amaters_cluster_core::NodeState;
 
-use crate::messages::{alive, appended, request_pre_vote};
-use crate::subject::TestNode;
+use super::messages::{alive, appended, request_pre_vote};
+use super::subject::TestNode;
 
 /// §6.2: stepping down keeps clients from waiting for a leader that can't commit. The node becomes
 /// a follower without changing its term.

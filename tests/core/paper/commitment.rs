@@ -1,7 +1,7 @@
 //! §5.3 and §5.4.2: when entries are committed and applied.
 
-use crate::messages::{append, appended, commit_notice, heartbeat};
-use crate::subject::TestNode;
+use super::messages::{append, appended, commit_notice, heartbeat};
+use super::subject::TestNode;
 
 /// §5.3: "A log entry is committed once the leader that created the entry has replicated it on a
 /// majority of the servers".

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use amaters_cluster_core::message::Message;
 use amaters_cluster_core::mutations::Mutation;
 use amaters_cluster_core::{Config, NodeId, NodeState};
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
-use crate::messages::{append, heartbeat, id, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{append, heartbeat, id, request_vote, vote};
+use super::subject::TestNode;
 
 /// §5.2: every node starts as a follower.
 #[test]
@@ -210,7 +210,7 @@ fn a_split_vote_leads_to_a_new_election_in_a_later_term() {
 }
 
 fn appended_all() -> Message {
-    crate::messages::appended(2, 2)
+    super::messages::appended(2, 2)
 }
 
 /// The time in milliseconds until an isolated node requests pre-votes, if it ticks every `step` ms.

@@ -3,8 +3,8 @@
 
 use amaters_cluster_core::{Config, NodeState};
 
-use crate::messages::{append, appended, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{append, appended, request_vote, vote};
+use super::subject::TestNode;
 
 /// Figure 8, (a) to (d): S1's entry of term 2 is stored on a majority and is replaced nevertheless.
 /// No node had applied it.

@@ -7,8 +7,8 @@ use amaters_cluster_core::message::{
 };
 use amaters_cluster_core::{Config, EntryId, Instant, KeyVersion, NodeState, Term, Token};
 
-use crate::messages::{append, appended, id, pre_vote, request_pre_vote, request_vote, vote};
-use crate::subject::{NodeReaction, TestNode};
+use super::messages::{append, appended, id, pre_vote, request_pre_vote, request_vote, vote};
+use super::subject::{NodeReaction, TestNode};
 
 /// How long a lease lasts, in milliseconds: the minimum election timeout of 150 ms, divided by 1.1,
 /// since a clock may be 10 % faster than another.

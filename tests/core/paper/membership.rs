@@ -3,8 +3,8 @@
 use amaters_cluster_core::message::{AppendEntriesRequest, Message, TimeoutNowRequest};
 use amaters_cluster_core::{ClusterConfig, ConfigState, EntryKind, LogEntry, LogIndex, NodeId, NodeState, Term};
 
-use crate::messages::{append, appended, heartbeat, id, pre_vote, request_pre_vote, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{append, appended, heartbeat, id, pre_vote, request_pre_vote, request_vote, vote};
+use super::subject::TestNode;
 
 fn config(version: u64, voters: &[u64], learners: &[u64]) -> ClusterConfig {
     let members = |ids: &[u64]| ids.iter().map(|id| (NodeId(*id), String::new())).collect();

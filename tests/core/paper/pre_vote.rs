@@ -3,10 +3,10 @@
 
 use amaters_cluster_core::NodeState;
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
-use crate::messages::{heartbeat, pre_vote, request_pre_vote, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{heartbeat, pre_vote, request_pre_vote, request_vote, vote};
+use super::subject::TestNode;
 
 /// §9.6: requesting pre-votes changes neither the term nor any durable state.
 #[test]

@@ -4,14 +4,14 @@
 use amaters_cluster_core::message::{Message, ReadIndexRequest, ReadIndexResponse};
 use amaters_cluster_core::{EntryKind, LogIndex, NodeState, Term, Token};
 
-use crate::messages::{alive, append, appended, heartbeat};
-use crate::subject::{NodeReaction, TestNode};
+use super::messages::{alive, append, appended, heartbeat};
+use super::subject::{NodeReaction, TestNode};
 
 /// §8: each leader commits a no-op at the start of its term, to learn which entries are committed.
 #[test]
 fn a_new_leader_appends_a_no_op() {
     let mut node = TestNode::candidate(3, &[1]);
-    let reaction = node.receive(2, crate::messages::vote(2, true));
+    let reaction = node.receive(2, super::messages::vote(2, true));
     let request = reaction.appends_to(3)[0];
     assert_eq!(
         (request.entries.len(), &request.entries[0].kind, request.entries[0].id.term),

@@ -3,8 +3,8 @@
 use amaters_cluster_core::NodeState;
 use amaters_cluster_core::message::Message;
 
-use crate::messages::{LogPosition, alive, append, appended, conflict, heartbeat, id};
-use crate::subject::TestNode;
+use super::messages::{LogPosition, alive, append, appended, conflict, heartbeat, id};
+use super::subject::TestNode;
 
 /// §5.3: the leader appends a command to its log and sends it to all followers in parallel.
 #[test]
@@ -107,7 +107,7 @@ fn h14_entries_are_acknowledged_once_they_are_durable() {
 #[test]
 fn a_new_leader_starts_replication_at_the_end_of_its_log() {
     let mut node = TestNode::candidate(3, &[1, 1, 3]);
-    let reaction = node.receive(2, crate::messages::vote(4, true));
+    let reaction = node.receive(2, super::messages::vote(4, true));
     assert_eq!(reaction.appends_to(2)[0].prev_log, id((3, 3)));
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use amaters_cluster_core::{LogIndex, NodeId, NodeState, Rejection, SessionChange, SessionId, SessionStamp, Token};
-use amaters_cluster_tests::cluster::{Cluster, NodeEvent, RequestOutcome};
+use ukehi_sim::cluster::{Cluster, NodeEvent, RequestOutcome};
 
 const NODE_1: NodeId = NodeId(1);
 const NODE_2: NodeId = NodeId(2);

@@ -9,7 +9,7 @@ use amaters_cluster_core::{
     Token, wire,
 };
 
-use crate::messages::{entry, pre_vote, vote};
+use super::messages::{entry, pre_vote, vote};
 
 /// A node with its clock and its disk. Writes complete immediately unless the test stalls the disk.
 pub(crate) struct TestNode {

@@ -3,10 +3,10 @@
 use amaters_cluster_core::message::Message;
 use amaters_cluster_core::{NodeId, NodeState};
 
-use crate::messages::{
+use super::messages::{
     alive, append, appended, commit_notice, heartbeat, pre_vote, request_pre_vote, request_vote, vote,
 };
-use crate::subject::TestNode;
+use super::subject::TestNode;
 
 /// §5.1: a server rejects a request with a stale term.
 #[test]

@@ -3,8 +3,8 @@
 use amaters_cluster_core::message::{Message, RequestVoteRequest, TimeoutNowRequest};
 use amaters_cluster_core::{NodeState, Rejection, Term, Token};
 
-use crate::messages::{alive, appended, heartbeat, id, request_vote, vote};
-use crate::subject::{NodeReaction, TestNode};
+use super::messages::{alive, appended, heartbeat, id, request_vote, vote};
+use super::subject::{NodeReaction, TestNode};
 
 /// §3.10: the leader brings the target's log up to date before it sends TimeoutNow.
 #[test]

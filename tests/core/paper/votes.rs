@@ -2,8 +2,8 @@
 
 use amaters_cluster_core::{NodeId, NodeState};
 
-use crate::messages::{append, heartbeat, request_vote, vote};
-use crate::subject::TestNode;
+use super::messages::{append, heartbeat, request_vote, vote};
+use super::subject::TestNode;
 
 /// §5.2: a node votes for at most one candidate per term, on a first-come-first-served basis.
 #[test]

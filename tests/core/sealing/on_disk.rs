@@ -2,7 +2,7 @@
 
 use amaters_cluster_core::wire::HardStateRecord;
 use amaters_cluster_core::{ChainError, Config, EntryKind, JournalError, Node};
-use amaters_cluster_tests::cluster::encryption;
+use ukehi_sim::cluster::encryption;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use amaters_cluster_core::message::{Envelope, HeartbeatRequest, Message, NamedKey};
 use amaters_cluster_core::{Input, Member, MembershipChange, Rejection, SessionChange, SessionId, SessionStamp};
-use amaters_cluster_tests::cluster::{RequestOutcome, key_of, key_ring};
+use ukehi_sim::cluster::{RequestOutcome, key_of, key_ring};
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use amaters_cluster_core::message::{AppendEntriesRequest, Envelope, Message, ReadIndexResponse};
 use amaters_cluster_core::sealing::{ChainedEntry, LogIntegrityVerifier, LogName};
 use amaters_cluster_core::{ChainSpan, EntryKind, GroupId, Input, Origin};
-use amaters_cluster_tests::cluster::{encryption, key_of, key_ring};
+use ukehi_sim::cluster::{encryption, key_of, key_ring};
 
 use super::*;
 

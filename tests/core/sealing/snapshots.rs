@@ -2,7 +2,7 @@
 
 use amaters_cluster_core::message::{Envelope, InstallSnapshotRequest, Message};
 use amaters_cluster_core::{Input, JournalError, Member, MembershipChange, SnapshotError};
-use amaters_cluster_tests::cluster::{RequestOutcome, key_ring, missing_key_version};
+use ukehi_sim::cluster::{RequestOutcome, key_ring, missing_key_version};
 
 use super::*;
 

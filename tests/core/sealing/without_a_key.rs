@@ -1,7 +1,7 @@
 //! Nodes that lack a key name its version, request it, and don't guess.
 
 use amaters_cluster_core::{Config, KeyRing, LogEncryptionKey, Member, MembershipChange, Node};
-use amaters_cluster_tests::cluster::{RequestOutcome, key_ring, missing_key_version};
+use ukehi_sim::cluster::{RequestOutcome, key_ring, missing_key_version};
 
 use super::*;
 
@@ -117,7 +117,7 @@ fn a_different_key_of_the_same_version_decrypts_nothing() {
 #[test]
 fn a_node_with_encryption_needs_a_key_and_random_bytes() {
     let make = |change: &dyn Fn(&mut amaters_cluster_core::Encryption)| {
-        let mut encryption = amaters_cluster_tests::cluster::encryption();
+        let mut encryption = ukehi_sim::cluster::encryption();
         change(&mut encryption);
         Node::new(Config { encryption: Some(encryption), ..Config::new(1, vec![1]) })
             .map(|_| ())
@@ -145,7 +145,7 @@ fn only_initial_members_need_the_first_key_version() {
     cluster.member_mut(NODE_4).keys = key_ring([2]);
     cluster.restart(NODE_4);
 
-    let mut encryption = amaters_cluster_tests::cluster::encryption();
+    let mut encryption = ukehi_sim::cluster::encryption();
     encryption.keys = key_ring([2]);
     let mut founder = Node::new(Config { encryption: Some(encryption), ..Config::new(1, vec![1]) })
         .expect("the configuration is valid");

@@ -1,7 +1,7 @@
 //! Mutation testing of elections on slow disks and links.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
 use super::*;
 

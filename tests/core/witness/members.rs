@@ -1,7 +1,7 @@
 //! Changes of the members, of their versions and keys, and of whether there is a witness at all.
 
 use amaters_cluster_core::{FeatureLevel, KeyVersion, Member, MembershipChange, SUPPORTED_LEVEL, SnapshotPolicy};
-use amaters_cluster_tests::cluster::{encryption, key_ring};
+use ukehi_sim::cluster::{encryption, key_ring};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use amaters_cluster_core::Term;
 use amaters_cluster_core::witness::WitnessRecord;
-use amaters_cluster_tests::cluster::WitnessCall;
+use ukehi_sim::cluster::WitnessCall;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Rules that only matter in a short moment, which random runs seldom or never reach.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::mutations::assert_detected;
+use ukehi_sim::mutations::assert_detected;
 
 use super::*;
 

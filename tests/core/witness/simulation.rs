@@ -1,8 +1,8 @@
 //! Random runs with a witness pass, take every rare path of it, and find deliberate bugs.
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::sim::coverage::RarePath;
-use amaters_cluster_tests::sim::{MUTATIONS, RunSettings, Situation, Situations, run, search};
+use ukehi_sim::sim::coverage::RarePath;
+use ukehi_sim::sim::{MUTATIONS, RunSettings, Situation, Situations, run, search};
 
 /// Runs with a witness, and no other situation.
 const WITNESS: RunSettings =

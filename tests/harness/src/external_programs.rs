@@ -14,14 +14,11 @@ pub struct ExternalPrograms {
 }
 
 impl ExternalPrograms {
-    /// Copies a directory that is beside the tests.
+    /// Copies a directory of `tests/system`.
     pub fn copy(source: &str, needs: &str) -> Self {
-        let own = std::env::current_exe().expect("a program knows its own path");
-        // Tests are in `target/<profile>/deps`.
-        let target = own.ancestors().nth(3).expect("cargo has built this program");
-        let folder = target.join("workshops").join(source);
+        let folder = crate::built::target_dir().join("external-programs").join(source);
         fs::create_dir_all(&folder).expect("cargo's folder can be written to");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../system").join(source);
         for file in fs::read_dir(source).expect("the programs are there").flatten().map(|file| file.path()) {
             if file.is_file() {
                 fs::copy(&file, folder.join(file.file_name().expect("it has a name"))).expect("a file can be copied");

@@ -1,6 +1,7 @@
-//! Helpers shared by the tests of the host and of the program.
+//! What the system tests and the benchmarks share.
 //!
-//! - [`process`]: clusters of real processes; [`certificates`] for them.
+//! - [`process`]: clusters of real processes; [`certificates`] for them; [`apps`]: clusters that serve apps.
+//! - [`built`]: the paths of programs and components.
 //! - [`load`]: clients that record acknowledged writes; [`counting_clients`]: clients that record
 //!   errors and pauses; [`pooled_client`]: clients with a connection pool; [`greedy`]: clients that
 //!   request large answers; [`closed_loop`]: clients that measure latencies.
@@ -13,6 +14,8 @@
 
 #![forbid(unsafe_code)]
 
+pub mod apps;
+pub mod built;
 pub mod certificates;
 pub mod closed_loop;
 mod connections;

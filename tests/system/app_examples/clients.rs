@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use amaters_cluster_host_tests::process::{PATIENCE, wait_until};
+use ukehi_harness::process::{PATIENCE, wait_until};
 use ureq::http::Response;
 use ureq::{Agent, Body};
 

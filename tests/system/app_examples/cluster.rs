@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use amaters_cluster_host_tests::external_programs::skip;
-use amaters_cluster_host_tests::process::{Processes, free_ports, said, ukehi, wait_until};
 use redis::{Commands as _, cmd};
+use ukehi_harness::built;
+use ukehi_harness::external_programs::skip;
+use ukehi_harness::process::{Processes, free_ports, said, ukehi, wait_until};
 
-use crate::clients::Client;
+use super::clients::Client;
 
 pub(crate) struct Cluster {
     processes: Processes,
@@ -100,8 +101,8 @@ impl Cluster {
     }
 }
 
+/// The example in Rust is always built. The others need `cargo xtask apps`.
 fn component(name: &str) -> Option<PathBuf> {
-    let own = std::env::current_exe().expect("a program knows its own path");
-    // Tests are in `target/<profile>/deps`.
-    Some(own.ancestors().nth(3)?.join("apps").join(name).with_extension("wasm")).filter(|file| file.is_file())
+    let places = [built::component(name), built::target_dir().join("apps").join(name).with_extension("wasm")];
+    places.into_iter().find(|file| file.is_file())
 }

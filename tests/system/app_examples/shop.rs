@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{PATIENCE, wait_for};
+use ukehi_harness::process::{PATIENCE, wait_for};
 
-use crate::clients::{Client, Outcome};
-use crate::cluster::Cluster;
+use super::clients::{Client, Outcome};
+use super::cluster::Cluster;
 
 const STOCK: u64 = 1000;
 const CLIENTS: usize = 50;

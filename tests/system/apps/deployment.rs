@@ -5,10 +5,11 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use amaters_cluster_host_tests::process::{Processes, restore, said, ukehi, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
+use ukehi_harness::process::{Processes, restore, said, ukehi, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
-use crate::cluster::{AppCluster, component, text};
+use ukehi_harness::apps::{AppCluster, text};
+use ukehi_harness::built::component;
 
 /// The probe with a custom section of random bytes, so that it needs several chunks.
 fn large_probe() -> Vec<u8> {

@@ -4,11 +4,11 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::process::{PATIENCE, Processes, said, wait_until};
 use rustix::process::Signal;
+use ukehi_harness::certificates::Certificates;
+use ukehi_harness::process::{PATIENCE, Processes, said, wait_until};
 
-use crate::cluster::{AppCluster, Client, text};
+use ukehi_harness::apps::{AppCluster, Client, text};
 
 /// The output of curl with the version of HTTP after it; `None` without a curl that has HTTP/2.
 fn curl(arguments: &[&str]) -> Option<String> {

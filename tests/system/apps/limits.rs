@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::net::TcpStream;
 use std::thread;
 
-use amaters_cluster_host_tests::process::wait_until;
+use ukehi_harness::process::wait_until;
 
-use crate::cluster::AppCluster;
+use ukehi_harness::apps::AppCluster;
 
 #[test]
 fn each_limit_ends_the_request_with_its_reason() {

@@ -6,7 +6,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-use crate::cluster::{AppCluster, component, text};
+use ukehi_harness::apps::{AppCluster, text};
+use ukehi_harness::built::component;
 
 /// A service on loopback that gives this answer. It reports each request before it answers.
 fn service(answer: String) -> (SocketAddr, Receiver<String>) {

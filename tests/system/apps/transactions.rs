@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex};
 use std::thread;
 
-use amaters_cluster_host_tests::process::wait_until;
 use rustix::process::Signal;
+use ukehi_harness::process::wait_until;
 
-use crate::cluster::{AppCluster, Client};
+use ukehi_harness::apps::{AppCluster, Client};
 
 /// Runs a function on a thread for each client, all at once, and returns the results.
 fn together<T: Send>(clients: &[Client], act: impl Fn(usize, &Client) -> T + Sync) -> Vec<T> {

@@ -1,7 +1,7 @@
 //! AES in the host and in the sandbox produces the same bytes, so each can decrypt the other's.
 
-use amaters_cluster_host_tests::process::{Processes, wait_until};
 use redis::Commands as _;
+use ukehi_harness::process::{Processes, wait_until};
 
 fn sealed_by(cluster: &Processes, id: u64) -> String {
     wait_until("its status", || cluster.node(id).status()?.encryption).sealed_by

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use amaters_cluster::wal::{Body, WalError, WalReader};
-use amaters_cluster_host_tests::process::{Processes, said, ukehi};
 use redis::Commands;
+use ukehi_harness::process::{Processes, said, ukehi};
 
 /// The position of the journal's id in a segment header.
 const JOURNAL: Range<usize> = 12..20;

@@ -4,10 +4,10 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use amaters_cluster_host_tests::process::{Processes, STEADY, said, ukehi, wait_until};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use redis::Commands;
 use ukehi::admin::EncryptionView;
+use ukehi_harness::process::{Processes, STEADY, said, ukehi, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
 #[test]
 fn keys_can_be_changed_under_load_and_retired() {

@@ -5,9 +5,9 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use amaters_cluster_host_tests::process::{Processes, said, ukehi, wait_until};
 use redis::Commands;
 use rustix::process::{Pid, Signal, kill_process};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 const MARKER: &str = "a-secret-that-is-nowhere-else";
 

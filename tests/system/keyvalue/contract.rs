@@ -6,7 +6,7 @@ use std::thread;
 use ukehi_keyvalue::limits::{MAX_BATCH_BYTES, MAX_BATCH_KEYS, MAX_HANDLES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use ukehi_keyvalue::{Backend, Buckets};
 
-use crate::guest::{Calls, Guest};
+use super::guest::{Calls, Guest};
 
 /// Checks an empty map.
 pub(crate) fn check(backend: &Arc<dyn Backend>) {

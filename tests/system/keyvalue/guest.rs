@@ -1,22 +1,15 @@
-//! Instances of the component in `tests/probe`.
+//! Instances of the component in `tests/guests/keyvalue-probe`.
 
-use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use ukehi_harness::built;
 use ukehi_keyvalue::{Backend, Buckets, WasiKeyValueCtx, WasiKeyValueCtxView, WasiKeyValueView};
 use wasmtime::component::{Component, Linker, ResourceTable, TypedFunc};
 use wasmtime::{Engine, Store};
 
 static PROBE: LazyLock<Component> = LazyLock::new(|| {
-    Component::from_file(&Engine::default(), built("apps/keyvalue-probe.wasm")).expect("the component is valid")
+    Component::from_file(&Engine::default(), built::component("keyvalue-probe")).expect("the component is valid")
 });
-
-/// A file below the target folder, or below that of the profile.
-pub(crate) fn built(name: &str) -> PathBuf {
-    let own = std::env::current_exe().expect("a program knows its own path");
-    let file = own.ancestors().skip(1).take(3).map(|folder| folder.join(name)).find(|file| file.is_file());
-    file.unwrap_or_else(|| panic!("`{name}` is missing: `cargo xtask test` builds it"))
-}
 
 /// How a host calls its components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use amaters_cluster::encryption::{KeyFile, create_key_file};
 use amaters_cluster::kv::{Slice, Write};
 use amaters_cluster::{RaftConfig, RaftNode};
-use amaters_cluster_host_tests::process::{free_ports, wait_until};
+use ukehi_harness::process::{free_ports, wait_until};
 use ukehi_keyvalue::{Backend, NodeBackend};
 
-use crate::contract;
-use crate::guest::Guest;
+use super::contract;
+use super::guest::Guest;
 
 fn backend(node: &RaftNode) -> Arc<dyn Backend> {
     Arc::new(NodeBackend::new(node.handle()))

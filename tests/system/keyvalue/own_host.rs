@@ -4,9 +4,9 @@ use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use amaters_cluster_host_tests::process::Processes;
+use ukehi_harness::process::Processes;
 
-use crate::guest::built;
+use ukehi_harness::built;
 
 /// The process is killed on drop.
 struct Host {
@@ -16,8 +16,8 @@ struct Host {
 
 impl Host {
     fn start(flag: &str, place: impl AsRef<OsStr>) -> Self {
-        let mut command = Command::new(built("examples/own_host"));
-        command.arg(built("apps/counter.wasm")).args(["127.0.0.1:0", flag]).arg(place).stdout(Stdio::piped());
+        let mut command = Command::new(built::program("examples/own_host"));
+        command.arg(built::component("counter")).args(["127.0.0.1:0", flag]).arg(place).stdout(Stdio::piped());
         let mut host = Self { process: command.spawn().expect("the example can be run"), url: String::new() };
         let output = host.process.stdout.as_mut().expect("it is piped");
         BufReader::new(output).read_line(&mut host.url).expect("it prints its URL");
@@ -41,7 +41,7 @@ impl Drop for Host {
 #[test]
 fn the_examples_have_the_same_wit_file() {
     let examples = include_str!("../../../examples/apps/wit/deps/keyvalue.wit");
-    assert_eq!(examples, include_str!("../../wit/draft2/keyvalue.wit"));
+    assert_eq!(examples, include_str!("../../../keyvalue/wit/draft2/keyvalue.wit"));
 }
 
 #[test]

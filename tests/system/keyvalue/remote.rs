@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use amaters_cluster_host_tests::process::{PATIENCE, Processes, wait_until};
 use redis::{Commands as _, cmd};
+use ukehi_harness::process::{PATIENCE, Processes, wait_until};
 use ukehi_keyvalue::{Backend, RemoteBackend, RemoteOptions};
 
-use crate::contract;
-use crate::guest::Guest;
+use super::contract;
+use super::guest::Guest;
 
 fn options(cluster: &Processes) -> RemoteOptions {
     RemoteOptions::new(cluster.nodes().iter().map(|node| node.client.to_string())).timeout(PATIENCE)

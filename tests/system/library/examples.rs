@@ -5,12 +5,10 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// `cargo test` builds the examples in a directory next to this test.
+use ukehi_harness::built;
+
 fn example(name: &str, args: &[&str]) -> Command {
-    let test = std::env::current_exe().expect("it has a path");
-    let built = test.ancestors().nth(2).expect("it is in target/release/deps").join("examples").join(name);
-    assert!(built.exists(), "{} is not built: run all tests of this package", built.display());
-    let mut command = Command::new(built);
+    let mut command = Command::new(built::program(&format!("examples/{name}")));
     command.args(args);
     command
 }
@@ -28,7 +26,7 @@ fn one_node_continues_after_a_restart() {
     let data = dir.path().join("data");
     assert_eq!(said("one_node", &data), "started 1 times\n");
     assert_eq!(said("one_node", &data), "started 2 times\n");
-    assert!(include_str!("../examples/one_node.rs").lines().count() < 30);
+    assert!(include_str!("../../../host/examples/one_node.rs").lines().count() < 30);
 }
 
 #[test]

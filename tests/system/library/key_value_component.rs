@@ -1,9 +1,4 @@
 //! Checks that the key-value map behaves the same as a component and natively, byte for byte.
-//!
-//! Builds `ukehi-kv.wasm` first, like `cargo xtask component`.
-
-use std::path::Path;
-use std::process::Command;
 
 use amaters_cluster::kv::{Begins, Condition, Expiry, Holder, KeyValue, Query, Slice, Step, Transaction, Write};
 use amaters_cluster::types::{LogIndex, Term, Timestamp};
@@ -15,7 +10,7 @@ use wasmtime::{Engine, Store};
 mod bindings {
     wasmtime::component::bindgen!({
         inline: "package ukehi:kv; world key-value { export amaters:cluster/state-machine@0.2.0; }",
-        path: "../wit",
+        path: "../../wit",
     });
 }
 
@@ -31,10 +26,7 @@ struct MapPair {
 
 impl MapPair {
     fn new(seed: u64) -> Self {
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-        let built = Command::new(env!("CARGO")).args(["xtask", "component"]).current_dir(workspace).status();
-        assert!(built.expect("cargo runs").success(), "`cargo xtask component` says why");
-        let file = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("ukehi-kv.wasm");
+        let file = ukehi_harness::built::component("ukehi-kv");
         let engine = Engine::default();
         let compiled = Component::from_file(&engine, file).expect("a component");
         let mut store = Store::new(&engine, ());

@@ -16,9 +16,9 @@ use amaters_cluster_core::message::{
     RequestVoteRequest, RequestVoteResponse,
 };
 use amaters_cluster_core::{EntryId, Proposal, wire};
-use amaters_cluster_host_tests::process::Processes;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use ukehi_harness::process::Processes;
 
 /// Discards received envelopes.
 #[derive(Clone)]

@@ -4,11 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::certificates::Certificates;
-use amaters_cluster_host_tests::process::{Processes, STEADY, memory};
 use redis::Commands as _;
+use ukehi_harness::certificates::Certificates;
+use ukehi_harness::process::{Processes, STEADY, memory};
 
-use crate::attacker::forge;
+use super::attacker::forge;
 
 /// The facts that no attack may change.
 #[derive(Debug, PartialEq)]

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{Process, Processes, STEADY, memory, said, ukehi, wait_until};
 use redis::{Commands as _, Connection, ErrorKind, RedisResult, Value, cmd};
+use ukehi_harness::process::{Process, Processes, STEADY, memory, said, ukehi, wait_until};
 
-use crate::attacker::forge;
+use super::attacker::forge;
 
 /// Connects without a certificate, with the login `user:password@` or none.
 fn connect_without_certificate(cluster: &Processes, node: &Process, login: &str) -> RedisResult<Connection> {

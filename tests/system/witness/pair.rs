@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use amaters_cluster::witness::WitnessState;
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Processes, Version, said, ukehi, wait_until};
-use amaters_cluster_host_tests::slow_link::SlowLink;
 use ukehi::admin::WitnessView;
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Processes, Version, said, ukehi, wait_until};
+use ukehi_harness::slow_link::SlowLink;
 
-use crate::s3::Bucket;
+use super::s3::Bucket;
 
 /// The number of kills of a long run, in which clients write without pauses.
 pub(crate) fn kills() -> Option<u64> {

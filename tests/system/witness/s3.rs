@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 
-use amaters_cluster_host_tests::external_programs::{ExternalPrograms, skip};
-use amaters_cluster_host_tests::process::{free_ports, wait_until};
+use ukehi_harness::external_programs::{ExternalPrograms, skip};
+use ukehi_harness::process::{free_ports, wait_until};
 
 /// Serves until its input ends, which is when the tests' process does.
 const SERVE: &str = "import sys; from moto.server import ThreadedMotoServer as Server; \

@@ -5,7 +5,6 @@ mod accelerator;
 mod chain;
 mod golden;
 mod hazards;
-#[path = "known_answers.rs"]
 mod known_answers;
 mod snapshot;
 mod tampering;

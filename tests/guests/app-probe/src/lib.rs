@@ -2,7 +2,7 @@
 //! query has its arguments: `/probe/set?key&value`.
 
 wit_bindgen::generate!({
-    path: ["../../../../../../examples/apps/wit", "probe.wit"],
+    path: ["../../../examples/apps/wit", "probe.wit"],
     world: "test:app-probe/probe",
     generate_all,
 });

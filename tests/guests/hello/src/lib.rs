@@ -1,7 +1,7 @@
 //! An app that only answers. It imports nothing but `wasi:http`, so any host can run it.
 
 wit_bindgen::generate!({
-    path: "../../../../../../examples/apps/wit",
+    path: "../../../examples/apps/wit",
     inline: "package test:hello; world hello { export wasi:http/incoming-handler@0.2.10; }",
     generate_all,
 });

@@ -1,7 +1,7 @@
 //! A component through which tests call each function of `wasi:keyvalue`.
 
 wit_bindgen::generate!({
-    path: ["../../wit/draft2", "../../wit/draft", "probe.wit"],
+    path: ["../../../keyvalue/wit/draft2", "../../../keyvalue/wit/draft", "probe.wit"],
     world: "ukehi:probe/probe",
     generate_all,
 });

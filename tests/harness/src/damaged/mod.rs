@@ -13,5 +13,5 @@ pub mod snapshot;
 
 use amaters_cluster::wal;
 
-#[path = "../../../src/fuzzing/bytes.rs"]
+#[path = "../../../sim/src/fuzzing/bytes.rs"]
 mod bytes;

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::program::previous_component;
 use super::{Processes, Version, ukehi, wait_until};
 
 impl Processes {
@@ -21,7 +20,7 @@ impl Processes {
         let errors = log.try_clone().expect("a file can be shared");
         let mut program = ukehi();
         if self.node(id).version == Version::Previous {
-            program.env("UKEHI_TEST_COMPONENT", previous_component());
+            program.env("UKEHI_TEST_COMPONENT", crate::built::component("ukehi-earlier"));
         }
         let child = program
             .args(self.arguments(id))

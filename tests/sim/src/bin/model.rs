@@ -5,9 +5,9 @@
 use std::process::ExitCode;
 
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::model::{SearchBounds, explore};
-use amaters_cluster_tests::sim::mutation_named;
 use clap::Parser;
+use ukehi_sim::model::{SearchBounds, explore};
+use ukehi_sim::sim::mutation_named;
 
 /// Explores all states of a small cluster, and checks Raft's safety properties in each.
 #[derive(Parser)]
@@ -50,7 +50,7 @@ struct Options {
     #[arg(long, default_value_t = 0)]
     losses: u64,
     /// Deliberate bug that all nodes have, to test whether the search finds it: h01, h02, h03 or
-    /// h14; with membership changes also h08 or h09. The tests in `tests/tests/hazards.rs` have the
+    /// h14; with membership changes also h08 or h09. The tests in `tests/core/hazards.rs` have the
     /// same numbers.
     #[arg(long = "bug", value_name = "NAME", value_parser = mutation_named)]
     mutation: Option<Mutation>,

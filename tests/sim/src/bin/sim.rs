@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use amaters_cluster_core::FeatureLevel;
 use amaters_cluster_core::mutations::Mutation;
-use amaters_cluster_tests::sim::{RunSettings, Situations, mutation_named, replay, search};
 use clap::Parser;
+use ukehi_sim::sim::{RunSettings, Situations, mutation_named, replay, search};
 
 /// Simulates a cluster in random runs, and checks Raft's safety properties after each step.
 #[derive(Parser)]
@@ -46,7 +46,7 @@ struct Options {
     #[arg(long)]
     trace: bool,
     /// Deliberate bug that all nodes have, to test whether the checks find it: a name in
-    /// `sim::MUTATIONS`, such as h01. The tests in `tests/tests/hazards.rs` have the same numbers.
+    /// `sim::MUTATIONS`, such as h01. The tests in `tests/core/hazards.rs` have the same numbers.
     #[arg(long = "bug", value_name = "NAME", value_parser = mutation_named)]
     mutation: Option<Mutation>,
     /// Only check that the answers to clients are linearizable, and not the states of the nodes.

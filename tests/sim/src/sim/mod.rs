@@ -70,7 +70,7 @@ use trace::Trace;
 use versions::OLD_LEVEL;
 
 /// The deliberate bugs by their names on the command line. A name such as `h01` is that of a known
-/// bug, which `ROWS` in `tests/tests/hazards.rs` describes. The other names say what is broken.
+/// bug, which `ROWS` in `tests/core/hazards.rs` describes. The other names say what is broken.
 pub const MUTATIONS: [(&str, Mutation); 60] = [
     ("h01", Mutation::AckNamesOwnLast),
     ("h02", Mutation::TruncateAlways),
@@ -311,7 +311,7 @@ impl fmt::Display for FailedRun {
         let clients_only = if clients_only { " --clients-only" } else { "" };
         write!(
             f,
-            "to see all of it: cargo run --release --package amaters-cluster-tests --bin sim -- --from {seed} \
+            "to see all of it: cargo run --package ukehi-sim --bin sim -- --from {seed} \
              --nodes {nodes} --spares {spares} --sealed {sealed} --level {level} --situations {situations} --steps {steps} --trace{mutation}{clients_only}"
         )
     }

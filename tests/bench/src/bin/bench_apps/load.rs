@@ -4,9 +4,9 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::PATIENCE;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
+use ukehi_harness::process::PATIENCE;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Protocol {

@@ -1,9 +1,6 @@
 //! Measures apps: against `wasmtime serve`, against Redis' protocol, the cost of an instance, and
-//! what hostile apps cost others. `cargo xtask apps` builds the components.
+//! what hostile apps cost others.
 
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../../tests/apps/cluster.rs"]
-mod cluster;
 mod load;
 
 use std::io;
@@ -14,11 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use amaters_cluster_host_tests::process::{free_ports, wait_until};
 use clap::Parser;
+use ukehi_harness::process::{free_ports, wait_until};
 
-use cluster::{AppCluster, component, text};
 use load::{Load, Protocol};
+use ukehi_harness::apps::{AppCluster, text};
+use ukehi_harness::built::component;
 
 /// Number of clients that call a hostile app.
 const HOSTILE_CALLERS: usize = 8;

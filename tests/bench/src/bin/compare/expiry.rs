@@ -7,8 +7,8 @@
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use amaters_cluster_host_tests::process::{Process, Processes, wait_until};
 use anyhow::ensure;
+use ukehi_harness::process::{Process, Processes, wait_until};
 
 use crate::{MachineInfo, MedianAndRange};
 

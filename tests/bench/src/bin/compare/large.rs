@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::damage::snapshots;
-use amaters_cluster_host_tests::process::{Process, Processes, memory, wait_for};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use anyhow::Context as _;
 use rustix::fs::{Advice, fadvise};
 use ukehi::admin::SnapshotView;
+use ukehi_harness::damage::snapshots;
+use ukehi_harness::process::{Process, Processes, memory, wait_for};
+use ukehi_harness::stop::StopOnDrop;
 
 use crate::outage::PauseMeter;
 use crate::{MachineInfo, MedianAndRange, Options};

@@ -1,7 +1,7 @@
 //! Compares Ukehi with what the machine allows: a cluster that only moves and stores the bytes of
-//! the writes ([`amaters_cluster_host_tests::limit`]).
+//! the writes ([`ukehi_harness::limit`]).
 //!
-//! The clients of [`amaters_cluster_host_tests::closed_loop`] apply the load. They share the
+//! The clients of [`ukehi_harness::closed_loop`] apply the load. They share the
 //! processors with the servers, and those of the other comparisons would take more time than the
 //! limit itself.
 
@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use amaters_cluster_host_tests::closed_loop::{ClosedLoop, Load};
-use amaters_cluster_host_tests::limit::{self, PreallocatedFile, Settings};
 use anyhow::{Context as _, ensure};
+use ukehi_harness::closed_loop::{ClosedLoop, Load};
+use ukehi_harness::limit::{self, PreallocatedFile, Settings};
 
 use crate::processes::Processes;
 use crate::systems::{System, wait_for_writes};

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{Processes, memory, wait_for};
 use anyhow::Context as _;
+use ukehi_harness::process::{Processes, memory, wait_for};
 
 use crate::MachineInfo;
 use crate::systems::{System, wait_for_writes};

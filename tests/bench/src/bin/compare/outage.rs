@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::process::{Process, Processes};
-use amaters_cluster_host_tests::stop::StopOnDrop;
 use clap::ValueEnum;
+use ukehi_harness::process::{Process, Processes};
+use ukehi_harness::stop::StopOnDrop;
 
 use crate::MedianAndRange;
 

@@ -7,10 +7,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use amaters_cluster::encryption::create_key_file;
-use amaters_cluster_host_tests::certificates::Certificates;
 use anyhow::{Context as _, bail};
 use ukehi::cli::bench::{self, BenchOptions, BenchReport};
 use ukehi::cli::options::{AccessArgs, TlsArgs};
+use ukehi_harness::certificates::Certificates;
 
 use crate::processes::{Processes, free_ports};
 use crate::watchers::Watchers;

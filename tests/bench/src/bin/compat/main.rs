@@ -9,9 +9,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use amaters_cluster_host_tests::process::Processes;
 use clap::Parser;
 use tempfile::TempDir;
+use ukehi_harness::process::Processes;
 
 mod expected;
 mod outcome;
@@ -77,7 +77,7 @@ fn main() -> ExitCode {
         outcome.passed.iter().for_each(|test| println!("  {test}"));
         surprises += report(unit, &outcome, &expected);
     }
-    println!("\n{surprises} differ from tests/src/bin/compat/expected.txt");
+    println!("\n{surprises} differ from tests/bench/src/bin/compat/expected.txt");
     if surprises == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

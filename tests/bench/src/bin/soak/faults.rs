@@ -6,16 +6,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
-use amaters_cluster_host_tests::counting_clients::{ClientReport, CountingClients};
-use amaters_cluster_host_tests::damage::{flip_in_newest_snapshot, flip_in_wal, needs_snapshot, snapshots};
-use amaters_cluster_host_tests::greedy::GreedyClients;
-use amaters_cluster_host_tests::load::RunningWriters;
-use amaters_cluster_host_tests::process::{Processes, memory, wait_until};
-use amaters_cluster_host_tests::ram_disk::RamDisk;
-use amaters_cluster_host_tests::slow_disk::SlowDisk;
-use amaters_cluster_host_tests::slow_link::SlowLink;
 use fastrand::Rng;
 use rustix::process::Signal;
+use ukehi_harness::counting_clients::{ClientReport, CountingClients};
+use ukehi_harness::damage::{flip_in_newest_snapshot, flip_in_wal, needs_snapshot, snapshots};
+use ukehi_harness::greedy::GreedyClients;
+use ukehi_harness::load::RunningWriters;
+use ukehi_harness::process::{Processes, memory, wait_until};
+use ukehi_harness::ram_disk::RamDisk;
+use ukehi_harness::slow_disk::SlowDisk;
+use ukehi_harness::slow_link::SlowLink;
 
 /// The node whose disk can be filled, and the disk's size in MiB.
 const SMALL_DISK: (u64, u32) = (3, 96);

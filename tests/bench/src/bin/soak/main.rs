@@ -8,10 +8,10 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::greedy::GreedyClients;
-use amaters_cluster_host_tests::load::{ExpectedValues, LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::Processes;
 use clap::Parser;
+use ukehi_harness::greedy::GreedyClients;
+use ukehi_harness::load::{ExpectedValues, LoadSize, RunningWriters};
+use ukehi_harness::process::Processes;
 
 mod faults;
 mod overwrite;

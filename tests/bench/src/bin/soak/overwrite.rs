@@ -4,8 +4,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use amaters_cluster_host_tests::load::{LoadSize, RunningWriters};
-use amaters_cluster_host_tests::process::{Process, Processes};
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::{Process, Processes};
 
 use crate::{FLAGS, Options, REPORT_EVERY, count_lost};
 
