@@ -80,7 +80,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: ukehi
-          image: ukehi:0.2.0
+          image: ukehi:0.2.2
           # The first three nodes found the cluster, and others join it. To add node 4, make its
           # certificate as in docs/install.md, add both files to the Secret ukehi-certs, and run
           # `kubectl scale statefulset ukehi --replicas=4`. Before you scale down, remove the node:
