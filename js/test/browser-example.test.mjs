@@ -3,7 +3,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { chromium } from 'playwright-core';
-import { addresses, afterTest, until } from './helpers.mjs';
+import { addresses, afterTest, STEADY, until, withSettings } from './helpers.mjs';
 
 const executablePath = spawnSync('which', ['chromium'], { encoding: 'utf8' }).stdout.trim();
 const skip = !executablePath && 'there is no `chromium` here';
@@ -21,6 +21,8 @@ test('the tabs of the browser example share a node, which keeps its count', { sk
       ports.reduce((text, port, at) => text.replaceAll(port, free[at]), readFileSync(`${here}/${file}`, 'utf8')),
     );
   }
+  for (const file of [`${here}/serve.mjs`, `${here}/worker.js`])
+    writeFileSync(file, withSettings(readFileSync(file, 'utf8'), STEADY));
   assert.equal(spawnSync('npm', ['run', 'build', '--silent'], { cwd: here, stdio: 'inherit' }).status, 0);
   const server = spawn(process.execPath, ['serve.mjs'], { cwd: here, stdio: ['ignore', 'pipe', 'inherit'] });
   afterTest(t, () => server.kill('SIGKILL'));
@@ -34,6 +36,7 @@ test('the tabs of the browser example share a node, which keeps its count', { sk
   });
   afterTest(t, () => browser.close());
   const context = await browser.newContext();
+  context.setDefaultTimeout(120_000);
   const open = async () => {
     const page = await context.newPage();
     await page.goto(address);

@@ -2,7 +2,7 @@
 import { RaftNode } from 'ukehi';
 import { openDatabase, webSocket } from 'ukehi/browser';
 
-self.onmessage = async ({ data: { gateway, peers } }) => {
+self.onmessage = async ({ data: { gateway, peers, settings } }) => {
   let count = 0;
   const stateMachine = {
     apply(command) {
@@ -19,7 +19,7 @@ self.onmessage = async ({ data: { gateway, peers } }) => {
       id: 3,
       stateMachine,
       storage: await openDatabase('counter'),
-      settings: { snapshots: { tailEntries: 0, keep: 1 } },
+      settings: { ...settings, snapshots: { tailEntries: 0, keep: 1 } },
       network: webSocket(gateway, peers),
     });
     const calls = {

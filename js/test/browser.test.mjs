@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { chromium } from 'playwright-core';
 import { gateway } from 'ukehi/node';
-import { addresses, afterTest, directory, installed, Member, until } from './helpers.mjs';
+import { addresses, afterTest, directory, installed, Member, STEADY, until } from './helpers.mjs';
 
 const executablePath = spawnSync('which', ['chromium'], { encoding: 'utf8' }).stdout.trim();
 const skip = !executablePath && 'there is no `chromium` here';
@@ -19,7 +19,7 @@ test('a node in a browser writes, leads, and recovers after a reload', {
   const data = directory(t);
   const { 8: web, 9: socket, ...peers } = await addresses(1, 2, 3, 8, 9);
   const port = Number(socket.split(':')[1]);
-  const members = [1, 2].map((id) => new Member(t, { id, peers, path: `${data}/${id}` }));
+  const members = [1, 2].map((id) => new Member(t, { id, peers, path: `${data}/${id}`, settings: STEADY }));
   const relay = await gateway({ port, origins: [`http://${web}`], peers, nodes: [3] });
   afterTest(t, () => relay.close());
 
@@ -55,14 +55,14 @@ test('a node in a browser writes, leads, and recovers after a reload', {
   const start = async () => {
     await page.goto(`http://${web}/`);
     const result = await page.evaluate(
-      ([gateway, peers]) =>
+      ([gateway, peers, settings]) =>
         new Promise((resolve) => {
           globalThis.worker = new Worker('/app/dist/worker.js', { type: 'module' });
           worker.onmessage = ({ data }) => resolve(data);
           worker.onerror = ({ message }) => resolve(message);
-          worker.postMessage({ gateway, peers });
+          worker.postMessage({ gateway, peers, settings });
         }),
-      [`ws://${socket}`, peers],
+      [`ws://${socket}`, peers, STEADY],
     );
     assert.equal(result, 'started');
   };

@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
-import { addresses, afterTest, directory, installed, run, until } from './helpers.mjs';
+import { addresses, afterTest, directory, installed, PATIENT, run, until, withPatience } from './helpers.mjs';
+
+const SETTINGS = `settings: ${JSON.stringify(PATIENT)}`;
 
 const SERVICE = `
   import { memoryStorage, RaftNode } from 'ukehi';
@@ -12,8 +14,8 @@ const SERVICE = `
 
   async function main() {
     const stateMachine = { apply: () => 'applied', save: () => '', load() {} };
-    const node = await RaftNode.start({ id: 1, storage: memoryStorage(), stateMachine });
-    const map = await KeyValue.start({ id: 1, storage: await openDirectory(process.argv[2]) });
+    const node = await RaftNode.start({ id: 1, ${SETTINGS}, storage: memoryStorage(), stateMachine });
+    const map = await KeyValue.start({ id: 1, ${SETTINGS}, storage: await openDirectory(process.argv[2]) });
     console.log(String((await node.propose('x')).result), await map.incr('n'));
     process.exit();
   }
@@ -61,7 +63,7 @@ describe('services with bundlers, side by side', { concurrency: 3 }, () => {
     writeFileSync(`${here}/package.json`, '{"private":true}');
     writeFileSync(`${here}/app/layout.jsx`, page);
     const [, example] = /```js\n([^`]*getMap.*?)```/s.exec(readFileSync('node_modules/ukehi/README.md', 'utf8'));
-    writeFileSync(`${here}/map.js`, example);
+    writeFileSync(`${here}/map.js`, withPatience(example));
     writeFileSync(
       `${here}/app/count/route.js`,
       `import { getMap } from '../../map.js';
@@ -72,7 +74,7 @@ describe('services with bundlers, side by side', { concurrency: 3 }, () => {
     const env = { ...process.env, NEXT_TELEMETRY_DISABLED: '1' };
     const server = spawn(process.execPath, args, { cwd: here, env, stdio: 'ignore', detached: true });
     afterTest(t, () => process.kill(-server.pid, 'SIGKILL')); // with its workers
-    const answer = await until('an answer', () => fetch(`http://127.0.0.1:${port}/count`).catch(() => undefined), 120);
+    const answer = await until('an answer', () => fetch(`http://127.0.0.1:${port}/count`).catch(() => undefined));
     assert.equal((await answer.text()).slice(0, 200), '1');
   });
 
@@ -81,8 +83,8 @@ describe('services with bundlers, side by side', { concurrency: 3 }, () => {
       const path = directory(t);
       writeFileSync(`${path}/package.json`, '{"type":"module"}');
       const [program, ...args] = build(path, file);
-      await run(program, args, { cwd: here, timeout: 120_000 });
-      const { stdout } = await run(process.execPath, [file, 'data'], { cwd: path, timeout: 60_000 });
+      await run(program, args, { cwd: here, timeout: 600_000 });
+      const { stdout } = await run(process.execPath, [file, 'data'], { cwd: path, timeout: 120_000 });
       assert.equal(stdout, 'applied 1\n');
     });
   }
@@ -92,14 +94,14 @@ test('CommonJS programs can require the package', { skip: !process.features.requ
   const program = `
     const { memoryStorage } = require('ukehi');
     const { KeyValue } = require('ukehi/kv');
-    KeyValue.start({ id: 1, storage: memoryStorage() }).then((map) => map.incr('n')).then((n) => process.exit(n + 6));`;
+    KeyValue.start({ id: 1, ${SETTINGS}, storage: memoryStorage() }).then((map) => map.incr('n')).then((n) => process.exit(n + 6));`;
   assert.equal(spawnSync(process.execPath, ['--input-type=commonjs', '--eval', program]).status, 7);
 });
 
 test('ukehi/inline has both components', () => {
   const program = `
     import { KeyValue, memoryStorage } from 'ukehi/inline';
-    const map = await KeyValue.start({ id: 1, storage: memoryStorage() });
+    const map = await KeyValue.start({ id: 1, ${SETTINGS}, storage: memoryStorage() });
     process.exit((await map.incr('n')) + 6);`;
   assert.equal(spawnSync(process.execPath, ['--input-type=module', '--eval', program]).status, 7);
 });

@@ -7,7 +7,7 @@ import { tcp } from 'ukehi/node';
 import { addresses, afterTest, directory, until } from './helpers.mjs';
 
 const { UKEHI } = process.env;
-const skip = !UKEHI && 'the program `ukehi` is not there: `cargo build --release` makes it';
+const skip = !UKEHI && 'the program `ukehi` is not there: `cargo build` makes it';
 
 /** Certificates of two clusters, each in a folder with the cluster's name. */
 function certificates(t) {

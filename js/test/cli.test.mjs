@@ -6,7 +6,7 @@ import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, wri
 import { test } from 'node:test';
 import { memoryStorage, RaftNode } from 'ukehi';
 import { keyFile, tcp } from 'ukehi/node';
-import { addresses, afterTest, CLI, directory, missingProgram } from './helpers.mjs';
+import { addresses, afterTest, CLI, directory, missingProgram, STEADY } from './helpers.mjs';
 
 const { UKEHI } = process.env;
 const skip = missingProgram('openssl');
@@ -46,7 +46,15 @@ test('keys and certificates of `npx ukehi` connect a cluster', { skip }, async (
     const tls = { ca: `${certs}/ca.pem`, cert: `${certs}/node-${id}.pem`, key: `${certs}/node-${id}.key` };
     const stateMachine = { apply: () => 'applied', save: () => '', load() {} };
     const network = tcp({ peers, tls });
-    return RaftNode.start({ id, storage: memoryStorage(), network, keys: keyFile(keys), stateMachine, log() {} });
+    return RaftNode.start({
+      id,
+      storage: memoryStorage(),
+      network,
+      keys: keyFile(keys),
+      stateMachine,
+      settings: STEADY,
+      log() {},
+    });
   };
   const nodes = await Promise.all([1, 2, 3].map(start));
   afterTest(t, () => Promise.all(nodes.map((node) => node.stop({ handOver: false }))));

@@ -12,8 +12,10 @@ import {
   missingProgram,
   missingRuntime,
   RUNTIMES,
+  STEADY,
   sleep,
   until,
+  withSettings,
 } from './helpers.mjs';
 
 describe('clusters of processes, side by side', { concurrency: 3 }, () => {
@@ -43,15 +45,15 @@ describe('clusters of processes, side by side', { concurrency: 3 }, () => {
         assert.match(example, /tls: /);
       }
       const file = `example-${runtimes.join('-')}-${transport}.mjs`;
-      writeFileSync(file, example);
+      writeFileSync(file, withSettings(example, STEADY));
       afterTest(t, () => rmSync(file));
       for (const round of [1, 2]) {
         const programs = [];
         afterTest(t, () => programs.forEach((program) => program.kill('SIGKILL')));
         for (const [at, name] of runtimes.entries()) {
           const [program, ...args] = RUNTIMES[name];
+          if (round === 1 && at > 0) await sleep(1500); // as if started by hand, one after the other
           programs.push(spawn(program, [...args, file, at + 1], { stdio: ['ignore', 'pipe', 'inherit'] }));
-          if (round === 1) await sleep(1500); // as if started by hand, one after the other
         }
         const outputs = await Promise.all(
           programs.map(
@@ -109,10 +111,8 @@ describe('clusters of processes, side by side', { concurrency: 3 }, () => {
       }
       for (const member of members)
         assert.equal(await until('a read', async () => (await member.ask('read')).value), total);
-      for (const member of members) {
-        const { value: status } = await member.ask('status');
-        assert(status.firstIndex > 1, 'the log was compacted, and nodes have started from snapshots');
-      }
+      for (const member of members)
+        await until('the log is compacted', async () => (await member.ask('status')).value?.firstIndex > 1);
     });
   }
 });
@@ -120,7 +120,14 @@ describe('clusters of processes, side by side', { concurrency: 3 }, () => {
 test('a node is added, becomes leader, and is removed', async () => {
   const network = memoryNetwork();
   const start = (id, voters) =>
-    RaftNode.start({ id, voters, network: network.connect(), storage: memoryStorage(), stateMachine: list() });
+    RaftNode.start({
+      id,
+      voters,
+      network: network.connect(),
+      storage: memoryStorage(),
+      stateMachine: list(),
+      settings: STEADY,
+    });
   const [one, two] = await Promise.all([start(1, [1, 2]), start(2, [1, 2])]);
   const leader = await until('a leader', () => [one, two].find((node) => node.isLeader));
   await leader.propose('a');
@@ -149,9 +156,9 @@ test('a node is added, becomes leader, and is removed', async () => {
     return three.isLeader;
   });
   await three.stop();
-  const { index } = await one.propose('b');
+  const { index } = await one.session().propose('b');
   assert(index > 1);
-  await Promise.all([one.stop(), two.stop()]);
+  await Promise.all([one, two].map((node) => node.stop({ handOver: false })));
 });
 
 function ignoreLateTransfer(error) {

@@ -1,5 +1,6 @@
 // Hosts with deliberate faults, which the conformance suite must find: FAULT=NAME selects one for
 // conformance.mjs. `prepare` runs before the directory is opened, and `change` changes the options.
+import { closeSync, fsyncSync, openSync } from 'node:fs';
 import { open, readdir, readFile, rename, rm, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { decode, HEADER, journalIdOf } from './node_modules/ukehi/dist/node/journal-format.js';
@@ -115,7 +116,9 @@ export const FAULTS = {
   'blocks-during-syncs': {
     change: ({ storage }) =>
       replace(storage, 'submit', (submit, operations) => {
-        block(400);
+        const folder = openSync(process.env.NODE_DIRECTORY);
+        fsyncSync(folder);
+        closeSync(folder);
         return submit(operations);
       }),
   },

@@ -6,7 +6,7 @@ import { open } from 'node:fs/promises';
 import { test } from 'node:test';
 import { memoryNetwork, RaftNode } from 'ukehi';
 import { openDirectory } from 'ukehi/node';
-import { afterTest, directory, until } from './helpers.mjs';
+import { afterTest, directory, patient, until } from './helpers.mjs';
 
 const owner = { id: 1, cluster: 'ukehi' };
 const append = (first) => ({
@@ -86,7 +86,9 @@ test('after a failed sync, nothing counts as durable that is not on disk', {
 test('a node whose sync fails ends, and says why and what to do', async (t) => {
   const disk = await failingDisk(t);
   const stateMachine = { apply() {}, save: () => '', load() {} };
-  const node = await RaftNode.start({ id: 1, storage: await openDirectory(directory(t)), stateMachine, log() {} });
+  const node = await RaftNode.start(
+    patient({ id: 1, storage: await openDirectory(directory(t)), stateMachine, log() {} }),
+  );
   await node.propose('w');
   await node.propose('x'); // it waits for the sync of the cluster's id, so the next sync is that of the journal
   disk.fails = true;
@@ -143,7 +145,7 @@ for (const size of [1, 3]) {
         return reason;
       }
     };
-    await until('a write is refused', async () => (await propose()) === 'disk-full', 60);
+    await until('a write is refused', async () => (await propose()) === 'disk-full');
     const check = async () => {
       for (const at of disks.keys()) {
         const count = await until('a read', () => nodes[at].read(() => counts[at]).catch(() => false));

@@ -3,7 +3,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { addresses, afterTest, until } from './helpers.mjs';
+import { addresses, afterTest, STEADY, until } from './helpers.mjs';
 
 const example = 'examples/durable-object';
 const here = 'durable-object-here';
@@ -17,10 +17,10 @@ test('the example for Durable Objects keeps its count after its runtime was kill
     readFileSync(`${here}/config.capnp`, 'utf8').replace('127.0.0.1:8787', address),
   );
   const binding = 'nodes = this.env.COUNTER;';
-  const often = 'settings = { snapshots: { everyEntries: 10, tailEntries: 0, keep: 1 } };';
+  const settings = { ...STEADY, snapshots: { everyEntries: 10, tailEntries: 0, keep: 1 } };
   writeFileSync(
     `${here}/counter.js`,
-    readFileSync(`${here}/counter.js`, 'utf8').replace(binding, `${binding} ${often}`),
+    readFileSync(`${here}/counter.js`, 'utf8').replace(binding, `${binding} settings = ${JSON.stringify(settings)};`),
   );
   assert.equal(spawnSync('npm', ['run', 'build', '--silent'], { cwd: here, stdio: 'inherit' }).status, 0);
   spawnSync('mkdir', [`${here}/data`]);

@@ -7,6 +7,33 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 
+/** Settings with which a request of a single node outlasts a pause of the machine. */
+export const PATIENT = { requestTimeoutMs: 120_000 };
+
+/** Settings with which a cluster also keeps its leader during such a pause. Its elections take seconds. */
+export const STEADY = {
+  ...PATIENT,
+  electionTimeoutMinMs: 3000,
+  electionTimeoutMaxMs: 4000,
+  diskStallTimeoutMs: 60_000,
+};
+
+/** Adds the settings {@link PATIENT} to the options of a node. */
+export const patient = (options) => ({ ...options, settings: { ...PATIENT, ...options.settings } });
+
+/** Replaces a part of an example, which must have it. */
+function replaceIn(text, part, replacement) {
+  if (!text.includes(part)) throw new Error(`expected \`${part}\` in:\n${text}`);
+  return text.replace(part, () => replacement);
+}
+
+/** Adds settings to the options of the node in an example. */
+export const withSettings = (text, settings) =>
+  replaceIn(text, '.start({', `.start({ settings: ${JSON.stringify(settings)},`);
+
+/** Gives the shared map of an example a long request timeout. */
+export const withPatience = (example) => replaceIn(example, '{ id: 1 }', JSON.stringify({ id: 1, settings: PATIENT }));
+
 const cleanups = new WeakMap();
 
 /**
@@ -69,7 +96,7 @@ export async function addresses(...ids) {
 }
 
 /** Polls until `holds` returns a truthy value. Fails after a timeout with `what` as the reason. */
-export async function until(what, holds, seconds = 20) {
+export async function until(what, holds, seconds = 120) {
   for (const end = Date.now() + seconds * 1000; Date.now() < end; await sleep(20)) {
     const result = await holds();
     if (result) return result;

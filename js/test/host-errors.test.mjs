@@ -7,9 +7,10 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { memoryNetwork, memoryStorage, RaftNode } from 'ukehi';
 import { openDirectory } from 'ukehi/node';
-import { afterTest, directory, until } from './helpers.mjs';
+import { afterTest, directory, patient, STEADY, until } from './helpers.mjs';
 
 const stateMachine = { apply() {}, save: () => '{}', load() {} };
+const startNode = (options) => RaftNode.start(patient(options));
 
 /** A state machine that has all commands in a list. */
 const stateMachineOf = (commands) => ({
@@ -30,7 +31,7 @@ const storageWith = (submit) => {
  */
 async function failureOf(options) {
   const logged = [];
-  const node = await RaftNode.start({
+  const node = await startNode({
     id: 1,
     storage: memoryStorage(),
     stateMachine,
@@ -49,10 +50,10 @@ test('a storage that has lost a write is rejected at the next start', async () =
   const storage = storageWith((operations, keep) =>
     keep(operations.filter(({ tag }) => tag !== 'append' || ++writes !== 3)),
   );
-  const node = await RaftNode.start({ id: 1, storage, stateMachine });
+  const node = await startNode({ id: 1, storage, stateMachine });
   for (let at = 0; at < 5; at++) await node.propose('x');
   await node.stop();
-  await assert.rejects(RaftNode.start({ id: 1, storage, stateMachine }), ({ code, message }) => {
+  await assert.rejects(startNode({ id: 1, storage, stateMachine }), ({ code, message }) => {
     assert.equal(code, 'invalid-journal');
     assert.match(
       message,
@@ -91,16 +92,16 @@ test('a storage that does not answer causes a warning', async () => {
     keep(operations);
     return new Promise(() => {});
   });
-  const node = await RaftNode.start({ id: 1, storage, stateMachine, log: (_, line) => logged.push(line) });
-  await until('a warning', () => logged.some((line) => /^storage.submit\(\) has not settled for 5 s$/.test(line)));
+  const node = await startNode({ id: 1, storage, stateMachine, log: (_, line) => logged.push(line) });
+  await until('a warning', () => logged.some((line) => /^storage.submit\(\) has not settled for \d+ s$/.test(line)));
   await node.stop();
 });
 
 test('running nodes can not share a storage, network or state machine', async () => {
   const parts = { storage: memoryStorage(), network: memoryNetwork().connect(), stateMachine: { ...stateMachine } };
-  const node = await RaftNode.start({ id: 1, voters: [1], ...parts });
+  const node = await startNode({ id: 1, voters: [1], ...parts });
   for (const [name, part] of Object.entries(parts)) {
-    const second = RaftNode.start({
+    const second = startNode({
       id: 1,
       voters: [1],
       stateMachine: { ...stateMachine },
@@ -113,7 +114,7 @@ test('running nodes can not share a storage, network or state machine', async ()
   }
   await node.propose('x');
   await node.stop();
-  await (await RaftNode.start({ id: 1, voters: [1], ...parts })).stop();
+  await (await startNode({ id: 1, voters: [1], ...parts })).stop();
 });
 
 test('a state machine can reuse the buffers of its results and snapshots', async () => {
@@ -133,7 +134,7 @@ test('a state machine can reuse the buffers of its results and snapshots', async
     },
   };
   const storage = memoryStorage();
-  const node = await RaftNode.start({ id: 1, storage, stateMachine: counting });
+  const node = await startNode({ id: 1, storage, stateMachine: counting });
   const results = await Promise.all([1, 2, 3].map(() => node.propose('next')));
   assert.deepEqual(
     results.map(({ result }) => result[0]),
@@ -143,7 +144,7 @@ test('a state machine can reuse the buffers of its results and snapshots', async
   await Promise.all(Array.from({ length: 50 }, () => node.propose('next')));
   await taken;
   await node.stop();
-  const again = await RaftNode.start({ id: 1, storage, stateMachine: { ...counting, apply() {} } });
+  const again = await startNode({ id: 1, storage, stateMachine: { ...counting, apply() {} } });
   assert.equal(loaded[0], loaded[loaded.length - 1]);
   await again.stop();
 });
@@ -161,7 +162,7 @@ test('a truncated snapshot is replaced by the previous one', async () => {
       applied.splice(0, Infinity, ...JSON.parse(state));
     },
   };
-  const node = await RaftNode.start({ id: 1, storage, stateMachine: machine, settings });
+  const node = await startNode({ id: 1, storage, stateMachine: machine, settings });
   for (const command of ['a', 'b']) {
     await node.propose(command);
     await node.takeSnapshot();
@@ -172,7 +173,7 @@ test('a truncated snapshot is replaced by the previous one', async () => {
   const list = snapshots.list.bind(snapshots);
   assert.equal(list().length, 2);
   snapshots.list = () => list().map((it) => (it.id.index === newest.id.index ? { ...it, bytes: it.bytes - 7n } : it));
-  const again = await RaftNode.start({ id: 1, storage, stateMachine: { ...machine }, settings, log() {} });
+  const again = await startNode({ id: 1, storage, stateMachine: { ...machine }, settings, log() {} });
   await again.ready();
   assert.deepEqual(await again.read(() => applied), ['a', 'b']);
   await again.stop();
@@ -193,7 +194,7 @@ test('a state machine is reset when another node uses it', async (t) => {
     },
   };
   for (const expected of [1, 2, 3]) {
-    const node = await RaftNode.start({ id: 1, storage: await openDirectory(path), stateMachine: counting });
+    const node = await startNode({ id: 1, storage: await openDirectory(path), stateMachine: counting });
     await node.propose('one more');
     assert.equal(await node.read(() => counting.count), expected);
     await node.stop();
@@ -202,7 +203,7 @@ test('a state machine is reset when another node uses it', async (t) => {
 
 test('a caller can reuse the buffer of a command', async () => {
   const seen = [];
-  const node = await RaftNode.start({
+  const node = await startNode({
     id: 1,
     storage: memoryStorage(),
     stateMachine: {
@@ -275,7 +276,7 @@ test('status() within a callback is rejected', async () => {
     },
   ]) {
     node = undefined;
-    node = await RaftNode.start({ id: 1, storage: memoryStorage(), stateMachine, log() {}, ...options });
+    node = await startNode({ id: 1, storage: memoryStorage(), stateMachine, log() {}, ...options });
     await assert.rejects(node.propose('x'), inside);
     assert.match((await node.ended).message, inside);
   }
@@ -288,7 +289,7 @@ test('status() within a callback is rejected', async () => {
       return command;
     },
   };
-  node = await RaftNode.start({ id: 1, storage: memoryStorage(), stateMachine: asking });
+  node = await startNode({ id: 1, storage: memoryStorage(), stateMachine: asking });
   await node.propose('first');
   assert.equal(`${(await results[0]).result}`, 'second');
   await node.stop();
@@ -299,12 +300,13 @@ test('an invalid result of a state machine ends all nodes, not only the one that
   const waits = { ...stateMachine, apply: async () => 'later' };
   const nodes = await Promise.all(
     [1, 2, 3].map((id) =>
-      RaftNode.start({
+      startNode({
         id,
         voters: [1, 2, 3],
         network: network.connect(),
         storage: memoryStorage(),
         stateMachine: { ...waits },
+        settings: STEADY,
         log() {},
       }),
     ),
@@ -329,12 +331,12 @@ test('a command that apply() can not handle is named at each start, until apply(
       state = JSON.parse(saved);
     },
   };
-  const node = await RaftNode.start({ id: 1, storage, stateMachine: strict, log() {} });
+  const node = await startNode({ id: 1, storage, stateMachine: strict, log() {} });
   const { index } = await node.propose('{"a":1}');
   const reason = new RegExp(`the command at log index ${index + 1}: .*JSON.*Change apply\\(\\) so that it takes`);
   await assert.rejects(node.propose('no JSON'), reason);
   await node.ended;
-  const again = await RaftNode.start({ id: 1, storage, stateMachine: { ...strict }, log() {} });
+  const again = await startNode({ id: 1, storage, stateMachine: { ...strict }, log() {} });
   assert.match((await again.ended).message, reason);
   const tolerant = {
     ...strict,
@@ -346,7 +348,7 @@ test('a command that apply() can not handle is named at each start, until apply(
       }
     },
   };
-  const cured = await RaftNode.start({ id: 1, storage, stateMachine: tolerant });
+  const cured = await startNode({ id: 1, storage, stateMachine: tolerant });
   await cured.propose('{"b":2}');
   assert.deepEqual(state, { a: 1, b: 2 });
   await cured.stop();
@@ -355,11 +357,11 @@ test('a command that apply() can not handle is named at each start, until apply(
 test('a node whose peers are lost shows its state', async () => {
   const network = memoryNetwork();
   const storages = [1, 2, 3].map(memoryStorage);
-  const start = (id, settings = {}) => {
+  const start = (id, settings = STEADY) => {
     const commands = [];
     const stateMachine = stateMachineOf(commands);
     const options = { id, voters: [1, 2, 3], network: network.connect(), storage: storages[id - 1], log() {} };
-    return RaftNode.start({ ...options, stateMachine, settings }).then((node) => ({ node, commands }));
+    return startNode({ ...options, stateMachine, settings }).then((node) => ({ node, commands }));
   };
   const nodes = await Promise.all([1, 2, 3].map((id) => start(id)));
   await nodes[0].node.ready();
@@ -408,7 +410,7 @@ test('results in the wrong order are reported as an error of the state machine',
 
 test('an error of load() is reported at the start', async () => {
   const storage = memoryStorage();
-  const node = await RaftNode.start({ id: 1, storage, stateMachine });
+  const node = await startNode({ id: 1, storage, stateMachine });
   await node.propose('x');
   await node.takeSnapshot();
   await node.stop();
@@ -421,7 +423,7 @@ test('an error of load() is reported at the start', async () => {
     ],
     [async () => {}, 'load() returned a promise: expected the state to be there when it returns'],
   ]) {
-    await assert.rejects(RaftNode.start({ id: 1, storage, stateMachine: { ...stateMachine, load }, log() {} }), {
+    await assert.rejects(startNode({ id: 1, storage, stateMachine: { ...stateMachine, load }, log() {} }), {
       message: `the state machine rejects the state in this snapshot: ${why}`,
     });
   }
@@ -435,7 +437,7 @@ test('invalid arguments of receive() are rejected, and the node continues', asyn
     },
     send() {},
   };
-  const node = await RaftNode.start({ id: 1, voters: [1], storage: memoryStorage(), network, stateMachine });
+  const node = await startNode({ id: 1, voters: [1], storage: memoryStorage(), network, stateMachine });
   assert.throws(() => attached.receive('two', new Uint8Array()), /sender is "two": expected a whole number/);
   assert.throws(() => attached.receive(2, 'text'), /envelope is "text": expected a Uint8Array/);
   attached.receive(2, new Uint8Array([1, 2, 3])); // an invalid envelope

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryStorage } from 'ukehi';
 import { KeyValue } from 'ukehi/kv';
-import { until } from './helpers.mjs';
+import { PATIENT, until } from './helpers.mjs';
 
 test('the map implements Redis commands, and recovers after a restart', async () => {
   const storage = memoryStorage();
-  const map = await KeyValue.start({ id: 1, storage });
+  const map = await KeyValue.start({ id: 1, storage, settings: PATIENT });
   const text = (bytes) => bytes?.toString();
   assert.equal(await map.set('motto', 'durable'), true);
   assert.equal(text(await map.get('motto')), 'durable');
@@ -61,7 +61,7 @@ test('the map implements Redis commands, and recovers after a restart', async ()
   await map.mset(Array.from({ length: 2500 }, (_, at) => [`user:${String(at).padStart(4, '0')}`, 'x']));
   await map.node.takeSnapshot();
   await map.node.stop();
-  const again = await KeyValue.start({ id: 1, storage });
+  const again = await KeyValue.start({ id: 1, storage, settings: PATIENT });
   const found = [];
   for await (const key of again.scan('user:*')) found.push(text(key));
   assert.deepEqual([found.length, found[0], found.at(-1)], [2500, 'user:0000', 'user:2499']);

@@ -44,7 +44,7 @@ const calls = {
   read: () => node.read(() => count),
   get: async (key) => (await map.get(key))?.toString(),
   set: (key, value) => map.set(key, value),
-  openSession: () => node.openSession(60_000),
+  openSession: () => node.openSession(3_600_000),
   transfer: (to) => node.transfer(to),
   status: async () => node.status(),
   stop: () => node.stop(),

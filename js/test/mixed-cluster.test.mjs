@@ -11,7 +11,7 @@ import { addresses, afterTest, directory, Member, missingRuntime, until } from '
 
 /** The path of the native program. */
 const { UKEHI } = process.env;
-const skip = !UKEHI && 'the program `ukehi` is not there: `cargo build --release` makes it';
+const skip = !UKEHI && 'the program `ukehi` is not there: `cargo build` makes it';
 const KINDS = [
   ['node', 'plain'],
   ['bun', 'plain'],
@@ -68,7 +68,7 @@ class Native {
       const socket = this.certs
         ? connectSecurely({ host, port, ...operator(this.certs) }, say)
         : connect(port, host, say);
-      socket.setTimeout(3000, () => socket.destroy());
+      socket.setTimeout(60_000, () => socket.destroy());
       socket.on('data', (answer) => {
         resolve(`${answer}`.split('\r\n')[0]);
         socket.destroy();

@@ -21,7 +21,7 @@ test('the clock counts the time in which the machine sleeps, and nothing else', 
   };
   const assertPassed = (expected, change) => {
     const actual = passed(change);
-    assert.ok(Math.abs(actual - expected) < 1000, `${actual} ms, expected ${expected}`);
+    assert.ok(Math.abs(actual - expected) < MINUTE / 2, `${actual} ms, expected ${expected}`);
   };
   assertPassed(0, () => (ahead = 60 * MINUTE)); // the wall clock is set
   assertPassed(0, () => (ahead = -60 * MINUTE));

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { memoryNetwork, memoryStorage, RaftNode } from 'ukehi';
 import { webSocket } from 'ukehi/browser';
 import { keyFile, openDirectory, tcp } from 'ukehi/node';
+import { PATIENT } from './helpers.mjs';
 
 const stateMachine = { apply() {}, save: () => '', load() {} };
 const right = () => ({ id: 1, storage: memoryStorage(), stateMachine });
@@ -71,6 +72,7 @@ test('an invalid option is reported with the actual and the expected value', asy
 test('an error of a state machine ends its node, and all requests fail with it', async () => {
   const node = await RaftNode.start({
     ...right(),
+    settings: PATIENT,
     stateMachine: {
       ...stateMachine,
       apply() {
@@ -85,7 +87,7 @@ test('an error of a state machine ends its node, and all requests fail with it',
 });
 
 test('an invalid argument is reported, and the node continues', async () => {
-  const node = await RaftNode.start(right());
+  const node = await RaftNode.start({ ...right(), settings: PATIENT });
   for (const [call, expected] of [
     [() => node.propose(42), 'the command is 42: expected text or a Uint8Array'],
     [() => node.propose('x', { session: 1, sequence: '1' }), 'session.sequence is "1": expected a whole number'],
@@ -101,6 +103,11 @@ test('an invalid argument is reported, and the node continues', async () => {
   );
   await node.propose('x');
   await node.stop();
-  const wrong = await RaftNode.start({ ...right(), stateMachine: { ...stateMachine, apply: () => 5 }, log() {} });
+  const wrong = await RaftNode.start({
+    ...right(),
+    settings: PATIENT,
+    stateMachine: { ...stateMachine, apply: () => 5 },
+    log() {},
+  });
   await assert.rejects(wrong.propose('x'), /the result of apply\(\) is 5: expected text or a Uint8Array/);
 });

@@ -6,10 +6,10 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { SharedKeyValue } from 'ukehi/shared';
-import { afterTest, directory, until } from './helpers.mjs';
+import { afterTest, directory, PATIENT, until } from './helpers.mjs';
 
 const openMap = async (t, path) => {
-  const map = await SharedKeyValue.open(path, () => ({ id: 1, log() {} }));
+  const map = await SharedKeyValue.open(path, () => ({ id: 1, settings: PATIENT, log() {} }));
   afterTest(t, () => map.close());
   return map;
 };
@@ -31,7 +31,7 @@ test('maps of one directory share a node, which moves when its map is closed', a
   assert.deepEqual(new Uint8Array(await c.get('large')), large);
 
   const changes = await c.watch('n');
-  const lock = await b.lock('job');
+  const lock = await b.lock('job', { expiresIn: 3_600_000 });
   assert.equal(await c.tryLock('job'), undefined);
   const aborted = (await b.watch('n', { signal: AbortSignal.timeout(50) })).next();
   await assert.rejects(aborted, { name: 'TimeoutError' });
@@ -108,7 +108,7 @@ test('a single node whose directory was removed does not begin with an empty map
 async function startOwner(t, path) {
   const program = `
     import { SharedKeyValue } from 'ukehi/shared';
-    const map = await SharedKeyValue.open(${JSON.stringify(path)}, () => ({ id: 1, log() {} }));
+    const map = await SharedKeyValue.open(${JSON.stringify(path)}, () => ({ id: 1, settings: ${JSON.stringify(PATIENT)}, log() {} }));
     console.log(await map.incr('n'));`;
   const child = spawn(process.execPath, ['--input-type=module', '--eval', program], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -153,12 +153,12 @@ test('a map that is closed finishes its requests', async (t) => {
   }
 });
 
-test('a process that is killed loses no write of the others', { timeout: 120_000 }, async (t) => {
+test('a process that is killed loses no write of the others', { timeout: 300_000 }, async (t) => {
   const [path, program] = [directory(t), 'shared-program.mjs'];
   writeFileSync(
     program,
     `import { SharedKeyValue } from 'ukehi/shared';
-     const map = await SharedKeyValue.open(${JSON.stringify(path)}, () => ({ id: 1, log() {} }));
+     const map = await SharedKeyValue.open(${JSON.stringify(path)}, () => ({ id: 1, settings: ${JSON.stringify(PATIENT)}, log() {} }));
      for (;;) await map.incr('n').then(() => console.log(map.node ? 'node' : 'other'), ({ reason }) => reason !== 'unknown-outcome' && process.exit(1));`,
   );
   afterTest(t, () => rmSync(program));
@@ -180,12 +180,12 @@ test('a process that is killed loses no write of the others', { timeout: 120_000
     const before = workers.map(({ acknowledged }) => acknowledged);
     await until('all write', () => workers.every(({ acknowledged }, at) => acknowledged > before[at] + 20));
     owner.child.kill('SIGKILL');
-    await once(owner.child, 'exit');
+    await once(owner.child, 'close'); // all of its lines are counted
     workers = [...workers.filter((worker) => worker !== owner), start()];
   }
   for (const { child } of workers) {
     child.kill('SIGKILL');
-    await once(child, 'exit');
+    await once(child, 'close');
   }
   const map = await openMap(t, path);
   const [stored, acknowledged] = [

@@ -31,8 +31,8 @@ async function pair(t, start) {
   return Promise.all(members);
 }
 
-const hasState = (node, state) => until(`the state is ${state}`, () => node.status().witness.state === state, 60);
-const propose = (node, command) => until(`${command} is written`, () => node.propose(command).catch(() => false), 60);
+const hasState = (node, state) => until(`the state is ${state}`, () => node.status().witness.state === state);
+const propose = (node, command) => until(`${command} is written`, () => node.propose(command).catch(() => false));
 
 /** Stops the leader or the follower of a pair that is ready, and returns the other node. */
 async function stopOne(nodes, isLeader) {
@@ -45,7 +45,10 @@ async function stopOne(nodes, isLeader) {
 
 async function goesOnAlone(node) {
   await propose(node, 'after');
-  assert.deepEqual(await node.read(() => [...new Set(node.commands)]), ['before', 'after']);
+  assert.deepEqual(await until('a read', () => node.read(() => [...new Set(node.commands)]).catch(() => false)), [
+    'before',
+    'after',
+  ]);
   assert.match(node.status().witness.text, new RegExp(`^node ${node.id} acts alone since term`));
 }
 
@@ -69,7 +72,7 @@ describe('a pair with a witness', { concurrency: true }, () => {
       [async () => ({ version: 7, bytes: new Uint8Array() }), /version that witness.read\(\) returned is 7/],
     ]) {
       read = faulty;
-      await until(`the status has ${reason}`, () => reason.test(node.status().witness.text), 60);
+      await until(`the status has ${reason}`, () => reason.test(node.status().witness.text));
     }
     read = object.read;
     await goesOnAlone(node);

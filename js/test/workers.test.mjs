@@ -16,13 +16,15 @@ const service = (path, peers) => `
 
   const say = (line) => console.log(JSON.stringify(line));
   if (cluster.isPrimary) {
-    let acknowledged = 0;
+    let [acknowledged, resting, isEnding] = [0, 0, false];
     const workers = [];
     const start = (instance) => {
       const worker = cluster.fork({ NODE_APP_INSTANCE: instance });
       worker.on('message', (message) => {
         if (message.count) acknowledged++;
-        else say({ instance, ...message });
+        else if (!message.rests) say({ instance, ...message });
+        else if (++resting === 3) { say({ acknowledged }); workers[0].send('read'); }
+        if (isEnding && acknowledged > 100) { isEnding = false; workers.forEach((worker) => worker.send('rest')); }
       });
       const before = workers[instance];
       workers[instance] = worker;
@@ -34,7 +36,7 @@ const service = (path, peers) => `
       if (order === 'kill') { workers[instance].process.kill('SIGKILL'); start(instance); }
       // As \`pm2 reload\` does: the old worker is stopped some seconds after its successor has started.
       if (order === 'reload') { const before = start(instance); setTimeout(() => before.send('stop'), 3000); }
-      if (order === 'read') { workers.forEach((worker) => worker.send('rest')); setTimeout(() => { say({ acknowledged }); workers[0].send('read'); }, 1000); }
+      if (order === 'read') isEnding = true;
     });
   } else {
     const id = Number(process.env.NODE_APP_INSTANCE) + 1;
@@ -42,17 +44,22 @@ const service = (path, peers) => `
     const storage = await openDirectory(\`${path}/\${id}\`);
     const map = await KeyValue.start({ id, storage, network: tcp({ listen: peers[id], peers }), log() {} });
     await map.node.ready();
+    const pause = () => new Promise((resolve) => setTimeout(resolve, 50));
+    const read = () => map.get('n').catch(() => pause().then(read));
     let isWorking = true;
     process.on('message', async (order) => {
       isWorking = false;
-      if (order === 'read') process.send({ stored: Number(await map.get('n')) });
+      if (order === 'rest') { await work; process.send({ rests: true }); }
+      if (order === 'read') process.send({ stored: Number(await read()) });
       if (order === 'stop') { await map.node.stop(); process.exit(); }
     });
     process.send({ ready: true });
-    while (isWorking) await map.incr('n').then((count) => process.send({ count }), () => new Promise((r) => setTimeout(r, 50)));
+    const work = (async () => {
+      while (isWorking) await map.incr('n').then((count) => process.send({ count }), pause);
+    })();
   }`;
 
-test('workers that are nodes lose no write when they are killed or reloaded', { timeout: 120_000 }, async (t) => {
+test('workers that are nodes lose no write when they are killed or reloaded', { timeout: 300_000 }, async (t) => {
   const [path, peers, program] = [directory(t), await addresses(1, 2, 3), 'workers-program.mjs'];
   writeFileSync(program, service(path, peers));
   afterTest(t, () => rmSync(program));

@@ -18,11 +18,19 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import IO, Any, TypeVar
 
-from ukehi import LogPosition
+from ukehi import LogPosition, Settings
 
 T = TypeVar("T")
 
 HERE = Path(__file__).parent
+
+PATIENT = Settings(request_timeout_ms=120_000)
+"""Settings with which a request of a single node outlasts a pause of the machine."""
+
+STEADY = Settings(
+    request_timeout_ms=120_000, election_timeout_min_ms=3000, election_timeout_max_ms=4000, disk_stall_timeout_ms=60_000
+)
+"""Settings with which a cluster also keeps its leader during such a pause. Its elections take seconds."""
 
 
 class Visits:
@@ -76,7 +84,7 @@ def free_port() -> int:
         reservation.close()
 
 
-def until(what: str, holds: Callable[[], T], seconds: float = 60) -> T:
+def until(what: str, holds: Callable[[], T], seconds: float = 120) -> T:
     """Repeats a question until the answer is true, and returns it."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
@@ -87,7 +95,7 @@ def until(what: str, holds: Callable[[], T], seconds: float = 60) -> T:
     raise AssertionError(f"waited {seconds} s in vain: {what}")
 
 
-async def until_async(what: str, holds: Callable[[], Awaitable[T]], seconds: float = 60) -> T:
+async def until_async(what: str, holds: Callable[[], Awaitable[T]], seconds: float = 120) -> T:
     """As `until`, for asyncio."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:

@@ -22,10 +22,10 @@ def main(options: dict[str, Any]) -> None:
     else:
         visits = Visits()
         with RaftNode(state_machine=visits, **options) as node:
-            session = node.session()
+            session = node.session(timeout=3600)
             commands: dict[str, Any] = {
                 "visit": lambda name: node.propose(name).result.decode(),
-                "visit-once": lambda name: session.propose(name).result.decode(),
+                "visit-once": lambda name: session.propose(name, timeout=120).result.decode(),
                 "counts": lambda: node.read(lambda: dict(visits.counts)),
             }
             serve(node, lambda name, *arguments: commands[name](*arguments))
@@ -37,6 +37,9 @@ def serve(node: RaftNode, carry_out: Any) -> None:
         try:
             if name == "leader":
                 answer = node.leader
+            elif name == "votes":
+                node.read(lambda: None)
+                answer = not node.status().returning
             elif name == "transfer":
                 node.transfer(*arguments)
                 answer = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import shutil
 import unittest
@@ -19,23 +20,28 @@ class Cluster(unittest.TestCase):
         members = {
             id: Member(self, id=id, peers=peers, data_dir=f"{path}/{id}", settings=SMALL_SNAPSHOTS) for id in peers
         }
-        acknowledged = set()
+        acknowledged, names = set(), (f"visitor-{number}" for number in itertools.count())
+
+        def visit() -> str | None:
+            """Returns the name of a new visitor, if the visit was acknowledged."""
+            name = next(names)
+            return name if random.choice(list(members.values())).ask("visit", name) == "1" else None
+
         for number in range(150):
             if number % 30 == 29:
+                if number > 60:  # no two disks are lost at a time
+                    until("all nodes vote", lambda: all(member.ask("votes") for member in members.values()))
                 victim = number // 30 % 3 + 1  # each of them in turn, the leader among them
                 members[victim].kill()
                 if number > 60:
                     shutil.rmtree(f"{path}/{victim}")  # and its disk: the others bring everything back
                 members[victim].start()
-            name = f"visitor-{number}"
-            if random.choice(list(members.values())).ask("visit", name) == "1":
-                acknowledged.add(name)
-        self.assertGreater(len(acknowledged), 75)
+            acknowledged.add(until("a visit", visit))
         for member in members.values():
             counts = until("the node is back", lambda member=member: member.ask("counts"))  # type: ignore[misc]
             self.assertLessEqual(acknowledged, counts.keys())
             self.assertEqual(set(counts.values()), {1})
-        self.assertTrue(list((path / "1/snapshots").glob("*.snap")))
+        until("a snapshot", lambda: list((path / "1/snapshots").glob("*.snap")))
 
     def test_a_session_counts_exactly_while_leaders_are_killed(self) -> None:
         path, peers = directory(self), addresses(3)

@@ -13,13 +13,14 @@ import unittest.mock
 import zlib
 from pathlib import Path
 
-from helpers import Visits, directory
+from helpers import PATIENT, Visits, directory
 from ukehi import EndedError, RaftNode, StorageError
 from ukehi._storage import journal_format
 
 
 def visit(path: str | Path, id: int = 1, **options: object) -> int:
     """Starts a node, and counts a visit."""
+    options.setdefault("settings", PATIENT)
     with RaftNode(id=id, state_machine=Visits(), data_dir=path, **options) as node:  # type: ignore[arg-type]
         return int(node.propose("Ada").result)
 
@@ -43,12 +44,12 @@ class Directories(unittest.TestCase):
     def test_a_second_process_is_refused_until_the_first_was_killed(self) -> None:
         program = (
             "import sys, time; from test_directory import *\n"
-            "node = RaftNode(id=1, state_machine=Visits(), data_dir=sys.argv[1]).start()\n"
+            "node = RaftNode(id=1, state_machine=Visits(), data_dir=sys.argv[1], settings=PATIENT).start()\n"
             "node.propose('Ada')\n"
             # A child that outlives the node must not keep the lock.
             "child = os.fork()\n"
-            "if not child: time.sleep(30); os._exit(0)\n"
-            "print(child, flush=True); time.sleep(30)"
+            "if not child: time.sleep(120); os._exit(0)\n"
+            "print(child, flush=True); time.sleep(120)"
         )
         command = [sys.executable, "-W", "ignore", "-c", program, str(self.path)]
         process = subprocess.Popen(command, stdout=-1, cwd=Path(__file__).parent)
@@ -109,7 +110,7 @@ class Directories(unittest.TestCase):
         cluster = json.loads((self.path / "node.json").read_text())["belongsTo"]
         self.assertRegex(cluster, "^[0-9a-f]{32}$")
         shutil.rmtree(self.path / "journal")
-        with RaftNode(id=1, state_machine=Visits(), data_dir=self.path) as node:
+        with RaftNode(id=1, state_machine=Visits(), data_dir=self.path, settings=PATIENT) as node:
             time.sleep(1)  # several election timeouts
             self.assertEqual((node.leader, node.status().config_version), (None, 0), "it founds no second cluster")
         self.assertEqual(json.loads((self.path / "node.json").read_text())["belongsTo"], cluster)
@@ -118,7 +119,7 @@ class Directories(unittest.TestCase):
 class EarlierVersions(unittest.TestCase):
     def test_data_of_the_example_of_version_0_2_0_is_taken_over(self) -> None:
         path = directory(self)
-        with RaftNode(id=1, state_machine=Visits(), data_dir=path / "new") as node:
+        with RaftNode(id=1, state_machine=Visits(), data_dir=path / "new", settings=PATIENT) as node:
             for name in ("Ada", "Bob"):
                 node.propose(name)
                 node.take_snapshot()
@@ -153,7 +154,7 @@ def write_as_example(new: Path, old: Path) -> None:
 
 class Forks(unittest.TestCase):
     def test_a_node_says_that_it_does_not_run_in_a_child(self) -> None:
-        with RaftNode(id=1, state_machine=Visits(), data_dir=None) as node:
+        with RaftNode(id=1, state_machine=Visits(), data_dir=None, settings=PATIENT) as node:
             node.propose("Ada")
             child = os.fork()
             if not child:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
+import functools
 import os
 import subprocess
 import unittest
 import unittest.mock
 from pathlib import Path
 
-from helpers import Visits, addresses, directory, until
+from helpers import PATIENT, Visits, addresses, directory, until
 from ukehi import EndedError, RaftNode, RejectedError
 
 
@@ -17,7 +18,7 @@ class FailingDisks(unittest.TestCase):
     def test_a_node_whose_sync_fails_ends_and_says_what_to_do(self) -> None:
         path = directory(self)
         failures: list[EndedError] = []
-        node = RaftNode(id=1, state_machine=Visits(), data_dir=path, on_failure=failures.append)
+        node = RaftNode(id=1, state_machine=Visits(), data_dir=path, on_failure=failures.append, settings=PATIENT)
         with node:
             node.propose("Ada")
             node.propose("Max")  # it waits for the sync of the cluster's id, so the next sync is that of the journal
@@ -26,13 +27,13 @@ class FailingDisks(unittest.TestCase):
                 reason = "the node has ended: .*Input/output error.*Check the disk, then start the node again"
                 with self.assertLogs("ukehi"), self.assertRaisesRegex(EndedError, reason):
                     node.propose("Bob")
-                self.assertRegex(str(node.wait(10)), reason)
+                self.assertRegex(str(node.wait(120)), reason)
                 sync.assert_called_once()
             with self.assertRaisesRegex(EndedError, reason):
                 node.propose("Eve")
         self.assertEqual([str(it) for it in failures], [str(node.ended)])
         visits = Visits()
-        with RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node:
             node.ready()
             self.assertEqual(node.read(lambda: visits.counts["Ada"]), 1)
 
@@ -63,7 +64,7 @@ class FullDisks(unittest.TestCase):
                 node.stop(hand_over=False)
 
         self.addCleanup(stop)
-        nodes[0].ready(20)
+        nodes[0].ready(120)
         for disk in disks.values():
             (disk / "ballast").write_bytes(bytes(6 << 20))
         acknowledged = unknown = 0
@@ -79,13 +80,19 @@ class FullDisks(unittest.TestCase):
                 unknown += error.reason == "unknown-outcome"
                 return error.reason
 
+        def read(node: RaftNode) -> list[int]:
+            """The number of writes, or nothing if the read was rejected."""
+            try:
+                return node.read(lambda: [sum(visits[node.id].counts.values())])
+            except RejectedError:
+                return []
+
         def check() -> None:
-            for node, state in zip(nodes, visits.values()):
-                node.ready(20)
-                count = node.read(lambda state=state: sum(state.counts.values()))  # type: ignore[misc]
+            for node in nodes:
+                [count] = until("a read", functools.partial(read, node))
                 self.assertTrue(acknowledged <= count <= acknowledged + unknown, f"{count} of {acknowledged} writes")
 
-        until("a write is refused", lambda: propose() == "disk-full", 60)
+        until("a write is refused", lambda: propose() == "disk-full")
         check()
         # Restarted on full disks, they elect a leader and serve reads.
         stop()
@@ -93,5 +100,5 @@ class FullDisks(unittest.TestCase):
         check()
         for disk in disks.values():
             (disk / "ballast").unlink()
-        until("a write is accepted", lambda: propose() is None, 30)
+        until("a write is accepted", lambda: propose() is None)
         check()

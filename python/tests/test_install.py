@@ -18,9 +18,9 @@ from helpers import directory
 CHECKOUT = os.environ.get("CHECKOUT", "")
 
 PROGRAM = """
-from helpers import Visits
+from helpers import PATIENT, Visits
 from ukehi import RaftNode
-with RaftNode(id=1, state_machine=Visits(), data_dir=None) as node:
+with RaftNode(id=1, state_machine=Visits(), data_dir=None, settings=PATIENT) as node:
     print(node.propose("Ada").result)
 """
 

@@ -44,7 +44,7 @@ class Native:
         """The first line of the answer to a Redis command."""
         host, port = self.client.split(":")
         try:
-            with socket.create_connection((host, int(port)), 3) as plain:
+            with socket.create_connection((host, int(port)), 60) as plain:
                 connection = self._tls.wrap_socket(plain, server_hostname=host) if self._tls else plain
                 connection.sendall(f"{command}\r\n".encode())
                 return connection.recv(1000).decode().partition("\r\n")[0]
@@ -61,7 +61,7 @@ class Native:
         return until(command, attempt)
 
 
-@unittest.skipUnless(UKEHI, "the program `ukehi` is not there: `cargo build --release` makes it")
+@unittest.skipUnless(UKEHI, "the program `ukehi` is not there: `cargo build` makes it")
 class MixedClusters(unittest.TestCase):
     def check(self, path: Path, native: list[str], certs: Path | None, python: dict[str, Any]) -> None:
         """Nodes of both kinds lead, are killed, and have all writes."""
@@ -86,7 +86,7 @@ class MixedClusters(unittest.TestCase):
                     (one, two)[leader - 1].start()
                 return bool(member.ask("leader") == id)
 
-            until(f"node {id} leads", is_leader, 40)
+            until(f"node {id} leads", is_leader)
 
         write(one)
         lead(3)

@@ -7,7 +7,7 @@ import threading
 import unittest
 from typing import Any
 
-from helpers import Visits, addresses, directory, until_async
+from helpers import PATIENT, STEADY, Visits, addresses, directory, until_async
 from ukehi import AsyncRaftNode, EndedError, LogPosition, RaftNode, RejectedError, SessionStamp, StartError, Tls
 
 
@@ -57,7 +57,7 @@ class Arguments(unittest.TestCase):
                 other.start()
 
     def test_a_node_that_was_not_started_says_so(self) -> None:
-        node = RaftNode(id=1, state_machine=Visits(), data_dir=None)
+        node = RaftNode(id=1, state_machine=Visits(), data_dir=None, settings=PATIENT)
         with self.assertRaisesRegex(RuntimeError, "the node was not started"):
             node.propose("Ada")
         node.stop()
@@ -76,7 +76,7 @@ class Asynchronous(Visits):
 class Nodes(unittest.TestCase):
     def test_threads_propose_and_read_together(self) -> None:
         visits = Visits()
-        with RaftNode(id=1, state_machine=visits, data_dir=None) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=None, settings=PATIENT) as node:
             threads = [threading.Thread(target=lambda: [node.propose("Ada") for _ in range(50)]) for _ in range(8)]
             for thread in threads:
                 thread.start()
@@ -88,13 +88,13 @@ class Nodes(unittest.TestCase):
 
     def test_a_command_that_apply_cannot_handle_is_named_at_each_start(self) -> None:
         path = directory(self)
-        with self.assertLogs("ukehi"), RaftNode(id=1, state_machine=Visits(), data_dir=path) as node:
+        with self.assertLogs("ukehi"), RaftNode(id=1, state_machine=Visits(), data_dir=path, settings=PATIENT) as node:
             node.propose("Ada")
             with self.assertRaisesRegex(
                 EndedError, r"apply\(\) can't handle the command at log index 4: UnicodeDecode"
             ):
                 node.propose(b"\xff")
-        node = RaftNode(id=1, state_machine=Visits(), data_dir=path)
+        node = RaftNode(id=1, state_machine=Visits(), data_dir=path, settings=PATIENT)
         with self.assertLogs("ukehi"), node, self.assertRaisesRegex(EndedError, "at log index 4.*Change apply"):
             node.ready()
 
@@ -103,12 +103,12 @@ class Nodes(unittest.TestCase):
                 return super().apply(command.decode(errors="replace").encode(), position)
 
         visits = Tolerant()
-        with RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node:
             self.assertEqual(node.propose("Ada").result, b"2")
 
     def test_the_node_does_not_wait_for_itself(self) -> None:
         visits = Visits()
-        with RaftNode(id=1, state_machine=visits, data_dir=None) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=None, settings=PATIENT) as node:
             with self.assertRaisesRegex(RuntimeError, "it would wait for itself"):
                 node.read(lambda: node.propose("Ada"))
             self.assertEqual(node.propose("Ada").result, b"1", "the node goes on")
@@ -116,26 +116,26 @@ class Nodes(unittest.TestCase):
     def test_a_state_machine_is_reset_when_another_node_uses_it(self) -> None:
         path, visits = directory(self), Visits()
         for expected in (b"1", b"2", b"3"):
-            with RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+            with RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node:
                 self.assertEqual(node.propose("Ada").result, expected)
                 with self.assertRaisesRegex(StartError, "state_machine is in use"):
-                    RaftNode(id=1, state_machine=visits, data_dir=None).start()
+                    RaftNode(id=1, state_machine=visits, data_dir=None, settings=PATIENT).start()
 
     def test_a_large_state_is_restored_from_a_snapshot(self) -> None:
         path, visits = directory(self), Visits()
-        with RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node:
             for number in range(20):
                 node.propose(f"{number}" + "x" * 100_000)
             node.take_snapshot()
             expected = dict(visits.counts)
         visits = Visits()
-        with RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+        with RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node:
             node.ready()
             self.assertEqual(node.read(lambda: visits.counts), expected)
 
     def test_a_damaged_snapshot_is_replaced_by_the_one_before(self) -> None:
         path = directory(self)
-        with RaftNode(id=1, state_machine=Visits(), data_dir=path) as node:
+        with RaftNode(id=1, state_machine=Visits(), data_dir=path, settings=PATIENT) as node:
             for _ in range(2):
                 node.propose("Ada")
                 node.take_snapshot()
@@ -143,13 +143,16 @@ class Nodes(unittest.TestCase):
         content = newest.read_bytes()
         newest.write_bytes(content[: len(content) // 2])
         visits = Visits()
-        with self.assertLogs("ukehi") as logs, RaftNode(id=1, state_machine=visits, data_dir=path) as node:
+        with (
+            self.assertLogs("ukehi") as logs,
+            RaftNode(id=1, state_machine=visits, data_dir=path, settings=PATIENT) as node,
+        ):
             node.ready()
             self.assertEqual(node.read(lambda: visits.counts), {"Ada": 2})
         self.assertRegex("\n".join(logs.output), "The node starts from the snapshot before")
 
     def test_a_command_of_a_session_is_applied_once(self) -> None:
-        with RaftNode(id=1, state_machine=Visits(), data_dir=None) as node:
+        with RaftNode(id=1, state_machine=Visits(), data_dir=None, settings=PATIENT) as node:
             stamp = SessionStamp(node.open_session(), sequence=1, acknowledged=1)
             first = node.propose("Ada", session=stamp)
             self.assertEqual(node.propose("Ada", session=stamp), first)
@@ -169,9 +172,9 @@ class AsyncNodes(unittest.IsolatedAsyncioTestCase):
         class Slow(Visits):
             def apply(self, command: bytes, position: LogPosition) -> str:
                 loop.call_soon_threadsafe(is_working.set)
-                return str(may_end.wait(10))
+                return str(may_end.wait(60))
 
-        async with AsyncRaftNode(id=1, state_machine=Slow(), data_dir=None) as node:
+        async with AsyncRaftNode(id=1, state_machine=Slow(), data_dir=None, settings=PATIENT) as node:
             proposed = asyncio.create_task(node.propose("Ada"))
             await is_working.wait()
             may_end.set()  # only a loop that is not blocked gets here
@@ -181,8 +184,8 @@ class AsyncNodes(unittest.IsolatedAsyncioTestCase):
         peers = addresses(2)
         visits = {id: Visits() for id in peers}
         leaders: list[int | None] = []
-        one = AsyncRaftNode(id=1, state_machine=visits[1], data_dir=None, peers={1: peers[1]})
-        two = AsyncRaftNode(id=2, state_machine=visits[2], data_dir=None, peers=peers, voters=[])
+        one = AsyncRaftNode(id=1, state_machine=visits[1], data_dir=None, peers={1: peers[1]}, settings=STEADY)
+        two = AsyncRaftNode(id=2, state_machine=visits[2], data_dir=None, peers=peers, voters=[], settings=STEADY)
         two.on("leader", leaders.append)
         async with one, two:
             await one.ready()
@@ -198,14 +201,15 @@ class AsyncNodes(unittest.IsolatedAsyncioTestCase):
             self.assertIn(2, leaders)
 
     async def test_a_cancelled_caller_does_not_disturb_the_node(self) -> None:
-        async with AsyncRaftNode(id=1, state_machine=Visits(), data_dir=None) as node:
+        async with AsyncRaftNode(id=1, state_machine=Visits(), data_dir=None, settings=PATIENT) as node:
             with self.assertRaises(asyncio.TimeoutError):
                 await asyncio.wait_for(node.propose("Ada"), 0)
             self.assertIn((await node.propose("Ada")).result, (b"1", b"2"))
 
 
 async def is_alone(node: AsyncRaftNode) -> bool:
-    return len(node.members) == 1
+    """A removed member is listed as `leaving` for several election timeouts."""
+    return [member.id for member in node.members if member.role != "leaving"] == [node.id]
 
 
 async def has_taken_over(successor: AsyncRaftNode, leader: AsyncRaftNode) -> bool:

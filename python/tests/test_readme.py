@@ -14,7 +14,7 @@ import time
 import unittest
 from pathlib import Path
 
-from helpers import addresses, directory, until
+from helpers import PATIENT, STEADY, addresses, directory, until
 
 README = next(
     path for path in (Path(__file__).with_name("README.md"), Path(__file__).parents[1] / "README.md") if path.exists()
@@ -44,13 +44,16 @@ class Programs(unittest.TestCase):
         return process  # type: ignore[no-any-return]
 
     def test_three_nodes_count_visits(self) -> None:
+        text = (self.path / "node.py").read_text()
+        self.assertIn("peers=PEERS)", text)
+        (self.path / "node.py").write_text(text.replace("peers=PEERS)", f"peers=PEERS, settings={STEADY})"))
         for expected in (1, 2):
             nodes = [self.start("node.py", id, stdin=-1, stdout=-1) for id in (1, 2, 3)]
             for node in nodes:
                 assert node.stdout
                 self.assertRegex(node.stdout.readline(), rf"'node \d': {expected}")
             for node in nodes:
-                node.communicate("\n", timeout=20)
+                node.communicate("\n", timeout=120)
                 self.assertEqual(node.returncode, 0)
 
 
@@ -72,7 +75,7 @@ class Service(Programs):
 
     def ask(self, id: int, method: str, path: str) -> object:
         """The answer of a service, or `None` without one."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.ports[id], timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", self.ports[id], timeout=120)
         try:
             connection.request(method, path)
             answer = connection.getresponse()
@@ -94,7 +97,7 @@ class Service(Programs):
     def test_a_service_with_a_single_node(self) -> None:
         text = program("service.py")
         self.assertIn("peers=PEERS, ", text)
-        (self.path / "service.py").write_text(text.replace("peers=PEERS, ", ""))
+        (self.path / "service.py").write_text(text.replace("peers=PEERS, ", f"settings={PATIENT}, "))
         self.serve(1)
         self.assertEqual(until("the service answers", lambda: self.ask(1, "POST", "/visits/Ada")), 1)
 
@@ -113,6 +116,7 @@ class Service(Programs):
         for id in self.ports:
             until("the service answers", lambda id=id: self.ask(id, "GET", "/visits") is not None)  # type: ignore[misc]
         clients = [threading.Thread(target=self.visit, args=(client,)) for client in range(8)]
+        self.addCleanup(setattr, self, "is_over", True)  # also after a failure
         for client in clients:
             client.start()
         for kill in range(int(os.environ.get("KILLS", "6"))):

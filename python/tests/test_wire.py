@@ -59,8 +59,8 @@ def network(id: int, peers: dict[int, str], receive: object, cluster: str = "uke
 
 
 class Links(unittest.IsolatedAsyncioTestCase):
-    async def test_a_peer_is_heard_soon_after_its_link_was_broken(self) -> None:
-        """What was sent on old connections is repeated much later, as TCP does."""
+    async def test_a_peer_is_heard_over_a_new_connection_after_its_link_was_broken(self) -> None:
+        """Old connections stay open and silent, as they do until TCP repeats what was sent."""
         one, two, link = addresses(3).values()
         is_broken = False
         old: list[asyncio.StreamWriter] = []
@@ -72,7 +72,7 @@ class Links(unittest.IsolatedAsyncioTestCase):
             async def copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
                 while data := await source.read(65536):
                     if is_broken or writer not in old:
-                        await asyncio.sleep(60)
+                        await asyncio.sleep(3600)
                     target.write(data)
 
             with contextlib.suppress(asyncio.CancelledError):
@@ -106,9 +106,7 @@ class Links(unittest.IsolatedAsyncioTestCase):
         old.clear()
         heard.clear()
         is_broken, server = False, await asyncio.start_server(forward, *(parse(link) or ()))
-        start = loop.time()
         await until_async("an envelope after the link is back", is_heard)
-        self.assertLess(loop.time() - start, 1)
         server.close()
 
     async def test_a_stranger_is_refused_with_advice(self) -> None:

@@ -30,6 +30,9 @@ AT_ONCE = 4
 ATTEMPTS = 4
 """How often a case may run until it finds a deliberate fault. Cases draw random numbers, and can miss one."""
 
+FULL_PATIENCE, SHORT_PATIENCE = processes.PATIENCE, 20.0
+"""Some deliberate faults are found by waiting in vain, so the search for them begins with less patience."""
+
 
 class Case(NamedTuple):
     name: str
@@ -55,13 +58,14 @@ PARALLEL = [
     Case("failing-apply", clusters.failing_apply, "an exception in `apply` ends the node, and its callers hear of it"),
 ]
 MEASURING = [
+    Case("broken-link", clusters.broken_link, "traffic goes on over new connections after a link was cut for 7 s"),
     Case("steady-leader", clusters.steady_leader, "idle nodes, and those with slow syncs, keep their leader"),
     Case("election", clusters.election, "nodes that start at the same moment elect a leader within 2 s"),
-    Case("broken-link", clusters.broken_link, "traffic goes on within a second after a link was cut for 7 s"),
 ]
-"""Cases that measure times. They run one by one, after the others."""
+"""Cases that depend on times. They repeat what a pause of the machine has spoiled, so they run beside the others."""
 
-CASES = {case.name: case for case in PARALLEL + MEASURING}
+CASES = {case.name: case for case in MEASURING + PARALLEL}
+PARTS = {"parallel": PARALLEL, "measuring": MEASURING}
 
 
 def run_case(case: Case, program: list[str]) -> tuple[str, str]:
@@ -125,10 +129,12 @@ def run_cases(cases: list[Case], program: list[str], at_once: int) -> int:
 
 def expect_failure(case: Case, program: list[str], expected: str) -> int:
     """Runs a case with a host that has a deliberate fault. Returns 1 if it does not fail for the expected reason."""
-    processes.PATIENCE = 20.0  # some faults are found by waiting in vain
+    processes.PATIENCE = SHORT_PATIENCE
     for _ in range(ATTEMPTS):
         outcome, reason = run_case(case, program)
-        if outcome != "passed":
+        if outcome == "FAILED" and not re.search(expected, reason) and f" {SHORT_PATIENCE:.0f} s" in reason:
+            processes.PATIENCE = FULL_PATIENCE  # the machine was too slow to get as far as the fault
+        elif outcome != "passed":
             break
     if outcome == "skipped":
         print(f"skipped: {case.name}: {reason}")
@@ -150,7 +156,7 @@ def main() -> int:
     parser.add_argument("--list", action="store_true", help="list the cases")
     parser.add_argument("--only", action="append", choices=CASES, metavar="CASE", help="run this case; may be repeated")
     parser.add_argument("--skip", action="append", default=[], metavar="CASE=REASON", help="leave out a case")
-    parser.add_argument("--part", choices=["parallel", "measuring"], help="only cases that (don't) measure times")
+    parser.add_argument("--part", choices=PARTS, help="only cases that (don't) depend on times")
     parser.add_argument("--must-fail", metavar="PATTERN", help="expect that the cases of --only fail for this reason")
     parser.add_argument("program", nargs=argparse.REMAINDER, metavar="PROGRAM", help="with its arguments")
     options = parser.parse_args()
@@ -168,14 +174,11 @@ def main() -> int:
     for name in skipped:
         if name not in CASES:
             parser.error(f"there is no case `{name}`: expected one of {', '.join(CASES)}")
-    failed = 0
-    for part, cases, at_once in (("parallel", PARALLEL, AT_ONCE), ("measuring", MEASURING, 1)):
-        if options.part in (part, None):
-            cases = [case for case in cases if case.name in selected]
-            for case in cases:
-                if case.name in skipped:
-                    print(f"skipped: {case.name}: {skipped[case.name]}")
-            failed += run_cases([case for case in cases if case.name not in skipped], program, at_once)
+    cases = [case for case in PARTS.get(options.part, CASES.values()) if case.name in selected]
+    for case in cases:
+        if case.name in skipped:
+            print(f"skipped: {case.name}: {skipped[case.name]}")
+    failed = run_cases([case for case in cases if case.name not in skipped], program, AT_ONCE)
     if failed:
         print(f"{failed} cases failed")
     return int(failed > 0)

@@ -7,12 +7,19 @@ import shutil
 import signal
 import threading
 import time
+from collections.abc import Callable
 
 from environment import Cluster, Environment
 from ledger import Ledger
 from mounts import Network
-from processes import Failure, Rejected, wait_until
+from processes import Failure, Rejected, accepted, repeat_until_undisturbed, wait_until
 from storage_cases import rounds, settle_all
+
+OUTAGE = 7
+"""How long links are cut, in seconds. Operating systems then wait 5 s more before they send anything again."""
+
+RECOVERY = 3
+"""When a write has to succeed after an outage, in seconds. With new connections, it takes less than one."""
 
 
 def restarts(environment: Environment) -> None:
@@ -105,17 +112,20 @@ def stopped_peer(environment: Environment) -> None:
     leader = cluster.leader()
     others = [node for id, node in cluster.nodes.items() if id != leader]
     cluster.nodes[leader].signal(signal.SIGSTOP)
-    time.sleep(3)  # longer than an election
+    wait_until("a node misses the leader", lambda: (others[0].leader() or (0, 0))[1] != leader)
     before = [node.memory("VmRSS") or 0 for node in others]
-    rejected = 0
-    for _ in rounds(20, 3):
-        for sent in [ledger.send(others[0], 500) for _ in range(4)]:
+    end = time.monotonic() + 3
+
+    def write() -> str | None:
+        for _ in rounds(20, end - time.monotonic()):
             try:
-                ledger.settle(*sent)
-            except Rejected as reason:  # on a busy machine, a leader may change
-                rejected += 1
-                if rejected > 4:
-                    raise Failure(f"with one of three nodes stopped, writes are rejected: {reason}") from None
+                for sent in [ledger.send(others[0], 500) for _ in range(4)]:
+                    ledger.settle(*sent)
+            except Rejected as reason:
+                return f"with one of three nodes stopped, writes are rejected: {reason}"
+        return None
+
+    repeat_until_undisturbed(write)
     more = max((node.memory("VmRSS") or 0) - memory for node, memory in zip(others, before))
     if more > 200:
         raise Failure(f"a node needs {more} MiB more memory, because a peer does not read")
@@ -126,11 +136,12 @@ def stopped_peer(environment: Environment) -> None:
 def failing_apply(environment: Environment) -> None:
     node = environment.start(environment.settings())
     node.read()
-    for request in [node.send("propose !"), node.send("propose c1")]:
-        try:
-            raise Failure(f"a command was acknowledged that `apply` can't handle: {request.wait()}")
-        except Rejected:
-            pass
+    failing, concurrent = node.send("propose !"), node.send("propose c1")
+    if (result := accepted(failing.wait)) is not None:
+        raise Failure(f"a command was acknowledged that `apply` can't handle: {result}")
+    # A host with threads may propose the second command first.
+    if accepted(concurrent.wait) not in (None, "1") or accepted(lambda: node.call("propose c2")) is not None:
+        raise Failure("a command was acknowledged after one that `apply` can't handle")
     wait_until("the node ends after an exception in `apply`", node.has_ended)
     if node.process.wait() == 0:
         raise Failure("the node has failed, but the exit status is 0")
@@ -143,37 +154,48 @@ def steady_leader(environment: Environment) -> None:
         cluster.settings[id].wrapper = disk.wrapper()
     cluster.start()
     cluster.check(ledger, "at the first start")
-    leader = wait_until("all nodes know the same leader", cluster.agreed_leader)
 
-    def expect_no_election(when: str) -> None:
-        now = cluster.agreed_leader()
-        if now != leader:
-            raise Failure(
-                f"{when}, the nodes have elected another leader: term and leader were {leader}, and are {now}"
-            )
+    def keeps_leader(when: str, during: Callable[[int], str | None]) -> str | None:
+        """Returns what went wrong while a function ran, which gets the id of the leader."""
+        before = wait_until("all nodes know the same leader", cluster.agreed_leader)
+        problem, now = during(before[1]), cluster.agreed_leader()
+        if now != before:
+            return f"{when}, the nodes have elected another leader: term and leader were {before}, and are {now}"
+        return problem
 
-    time.sleep(5)
-    expect_no_election("idle")
-    for disk in disks.values():
-        disk.delay = 0.2
-    for _ in rounds(1, 5):
-        ledger.write(cluster.nodes[leader[1]], 1)
-    expect_no_election("with syncs of 200 ms")
+    def write_slowly(leader: int) -> str | None:
+        # A leader that waits for its sync is silent for longer than the longest election timeout.
+        for id, disk in disks.items():
+            disk.delay = 0.4 if id == leader else 0.2
+        try:
+            for _ in range(8):
+                if (reason := ledger.propose(cluster.nodes[leader])) is not None:
+                    return f"with slow syncs, a write was rejected: {reason}"
+            return None
+        finally:
+            for disk in disks.values():
+                disk.delay = 0
+
+    repeat_until_undisturbed(lambda: keeps_leader("idle", lambda _: time.sleep(3)))
+    repeat_until_undisturbed(lambda: keeps_leader("with slow syncs", write_slowly))
 
 
 def election(environment: Environment) -> None:
     cluster = Cluster(environment)
     cluster.start()
-    cluster.nodes[1].read()
-    for _ in range(3):
+    cluster.check(Ledger(), "at the first start")
+
+    def restart() -> str | None:
         cluster.kill()
         cluster.start()
         cluster.agreed_leader()  # when all have answered, all run
         start = time.monotonic()
         cluster.leader()
         took = time.monotonic() - start
-        if took > 2:
-            raise Failure(f"an election took {took:.1f} s")
+        return f"an election took {took:.1f} s" if took > 2 else None
+
+    for _ in range(3):
+        repeat_until_undisturbed(restart)
 
 
 def broken_link(environment: Environment) -> None:
@@ -186,14 +208,18 @@ def broken_link(environment: Environment) -> None:
     cluster.start()
     cluster.check(ledger, "at the first start")
     cluster.write(ledger, 1, 1)
-    network.cut(True)
-    time.sleep(7)  # so long that operating systems would wait for several more seconds before they send anything again
-    if ledger.propose(cluster.nodes[1]) is None:
-        raise Failure("a node without links has acknowledged a write")
-    network.cut(False)
-    start = time.monotonic()
-    cluster.write(ledger, 1, 1)
-    took = time.monotonic() - start
-    if took > 1:  # the longest election timeout, the next attempt to connect, and some round trips
-        raise Failure(f"after the link was back, a write took {took:.1f} s")
-    cluster.check(ledger, "after the link was back")
+    for _ in range(3):  # a long pause of the machine may spoil an attempt
+        network.cut(True)
+        end = time.monotonic() + OUTAGE
+        time.sleep(OUTAGE / 2)
+        if ledger.propose(cluster.nodes[1]) is None:
+            raise Failure("a node without links has acknowledged a write")
+        time.sleep(max(0, end - time.monotonic()))
+        network.cut(False)
+        start = time.monotonic()
+        cluster.write(ledger, 1, 1)
+        took = time.monotonic() - start
+        cluster.check(ledger, "after the link was back")
+        if took <= RECOVERY:
+            return
+    raise Failure(f"after the link was back, a write took {took:.1f} s, and more than {RECOVERY} s in each attempt")

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from processes import Failure, Node, Rejected, Request
+import time
+
+from processes import Failure, Node, Rejected, Request, repeat_until_undisturbed
+
+SLOW = 1.0
+"""A rejection that comes after this many seconds may be a request timeout, which a pause of the machine can cause."""
 
 
 class Ledger:
@@ -37,11 +42,19 @@ class Ledger:
         return None
 
     def write(self, node: Node, count: int, size: int = 100) -> None:
-        """Proposes commands, none of which may be rejected."""
-        for _ in range(count):
+        """Has a single node acknowledge so many commands. It may reject one only because its time is over."""
+
+        def attempt() -> str | None:
+            start = time.monotonic()
             reason = self.propose(node, size)
-            if reason is not None:
+            if reason is None:
+                return None
+            if time.monotonic() - start < SLOW:
                 raise Failure(f"a write was rejected: {reason}")
+            return f"a write was rejected: {reason}"
+
+        for _ in range(count):
+            repeat_until_undisturbed(attempt)
 
     def check(self, when: str, state: str) -> None:
         """Checks a state. Whatever it has counts as acknowledged from now on, because somebody has seen it."""

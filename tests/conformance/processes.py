@@ -14,7 +14,7 @@ from typing import IO, TypeVar
 
 T = TypeVar("T")
 
-PATIENCE = 60.0
+PATIENCE = 120.0
 """Longer than anything takes on a busy machine, so only failures wait this long, in seconds."""
 
 
@@ -190,3 +190,15 @@ def wait_until(what: str, attempt: Callable[[], T | None]) -> T:
             return result
         time.sleep(0.01)
     raise Failure(f"waited {PATIENCE:.0f} s in vain: {what}")
+
+
+def repeat_until_undisturbed(attempt: Callable[[], str | None]) -> None:
+    """Repeats an attempt as long as it returns what went wrong.
+
+    A pause of the machine spoils one attempt, and a fault of the host all of them.
+    """
+    end = time.monotonic() + PATIENCE
+    while (problem := attempt()) is not None:
+        if time.monotonic() > end:
+            raise Failure(f"in each attempt of {PATIENCE:.0f} s: {problem}")
+        time.sleep(0.01)

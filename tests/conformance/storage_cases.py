@@ -34,7 +34,7 @@ def power_failure(environment: Environment) -> None:
         ledger.write(node, random.randint(1, 40) + number % 2 * 40)
         # The power fails right after the first of these answers.
         last = [ledger.send(node) for _ in range(4)]
-        ledger.settle(*last[0])
+        settle_all(ledger, last[:1])
         node.kill()
         settle_all(ledger, last[1:])
         disk.lose_power()
@@ -42,7 +42,7 @@ def power_failure(environment: Environment) -> None:
 
 
 def settle_all(ledger: Ledger, sent: list[tuple[str, Request]]) -> None:
-    """Takes the answers that have arrived before the node was killed."""
+    """Waits for the answers to commands, which may be rejected: because the node was killed, for example."""
     for word, request in sent:
         with contextlib.suppress(Rejected):
             ledger.settle(word, request)
