@@ -79,4 +79,16 @@ mod tests {
             assert_eq!(expiries.first().map(|(at, _)| at), times.iter().filter(|at| !at.is_none()).min().copied());
         }
     }
+
+    /// `DBSIZE` would otherwise visit a million keys that have expired together.
+    #[test]
+    fn expired_keys_of_past_spans_are_counted_without_a_visit() {
+        let mut expiries = Expiries::default();
+        for at in 1..=1000_u64 {
+            expiries.change(&at.to_be_bytes(), Timestamp::NONE, Timestamp(at));
+        }
+        // Of the past spans, only the earliest key remains to be visited.
+        expiries.order.retain(|(at, _)| at.0 == 1 || at.0 >> SPAN_BITS >= 900 >> SPAN_BITS);
+        assert_eq!(expiries.count_expired(Timestamp(900)), 900);
+    }
 }

@@ -299,7 +299,7 @@ fn members(set: &ByteSet) -> impl Iterator<Item = usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Pattern, matches};
+    use super::{Pattern, PatternMiddle, matches};
 
     #[test]
     fn patterns_match_as_in_redis() {
@@ -362,26 +362,37 @@ mod tests {
         }
     }
 
-    /// With backtracking, each key would take a hundred milliseconds.
+    /// The steps that a compiled pattern takes for each byte of a text, at most.
+    fn steps_per_byte(pattern: &Pattern) -> usize {
+        match &pattern.middle {
+            PatternMiddle::Nothing | PatternMiddle::Anything => 0,
+            PatternMiddle::Automaton(automaton) => automaton.words,
+        }
+    }
+
+    /// With backtracking, each byte of the key would take a thousand steps or more.
     #[test]
     fn h65_no_pattern_takes_long_for_a_long_key() {
-        let (key, began) = (vec![b'a'; 64 << 10], std::time::Instant::now());
-        for pattern in [[b"*", &[b'a'; 1022][..], b"b"].concat(), [b"*a".repeat(500), b"b".to_vec()].concat()] {
-            assert!((0..15).all(|_| !matches(&pattern, &key)));
+        let key = vec![b'a'; 64 << 10];
+        for start in [[b"*", &[b'a'; 1021][..]].concat(), b"*a".repeat(500)] {
+            // A literal end decides at once. After a star, the automaton has to read the whole key.
+            for pattern in [[&start[..], b"b"].concat(), [&start[..], b"b*"].concat()] {
+                assert!(steps_per_byte(&Pattern::new(&pattern)) <= 16);
+                assert!(!matches(&pattern, &key) && matches(&pattern, &[&key[..], b"b"].concat()));
+            }
         }
-        assert!(began.elapsed().as_secs() < 5, "{:?} for 30 keys", began.elapsed());
     }
 
     /// `CONFIG GET`, `PSUBSCRIBE` and access rules have many patterns at a time.
     #[test]
-    fn a_compiled_pattern_is_small_and_takes_microseconds() {
+    fn a_compiled_pattern_is_small_and_takes_few_steps() {
         let classes = [b"[".to_vec(), b"xyz".repeat(330), b"]q".to_vec()].concat();
         let long = [vec![b'?'; 1024], b"[^x]".repeat(256), b"[x]".repeat(341), b"*?".repeat(512), classes.clone()];
-        let began = std::time::Instant::now();
-        for pattern in long.iter().cycle().take(2000) {
-            assert!(!Pattern::new(pattern).matches(b"maxclients") && !matches(pattern, b"maxclients"));
+        for pattern in &long {
+            let compiled = Pattern::new(pattern);
+            assert!(!compiled.matches(b"maxclients") && !matches(pattern, b"maxclients"));
+            assert!(steps_per_byte(&compiled) <= 17 && compiled.size() < pattern.len(), "{}", compiled.size());
         }
-        assert!(began.elapsed().as_secs() < 5, "{:?} for 2000 patterns", began.elapsed());
         for pattern in [&b"__keyspace@0__:user:*"[..], b"*settings", &classes] {
             assert!(Pattern::new(pattern).size() < 600, "{}", Pattern::new(pattern).size());
         }

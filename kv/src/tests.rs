@@ -11,7 +11,7 @@ use super::{
 mod databases;
 mod digest;
 mod golden;
-mod million;
+mod mass_expiry;
 mod model;
 mod time;
 mod watching;
