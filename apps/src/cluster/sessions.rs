@@ -173,8 +173,8 @@ fn may_pass(error: &RaftError) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use amaters_cluster::RaftNode;
     use amaters_cluster::kv::{Reply, Write};
+    use amaters_cluster::{EngineKind, RaftConfig, RaftNode};
 
     use super::*;
     use crate::cluster::slice;
@@ -182,7 +182,9 @@ mod tests {
     #[test]
     fn late_and_abandoned_commands_are_not_applied() {
         let folder = tempfile::tempdir().unwrap();
-        let node = RaftNode::open(folder.path()).unwrap();
+        let mut config = RaftConfig::new(1, vec![1]);
+        config.request_timeout = 6 * PATIENCE;
+        let node = RaftNode::builder(config).engine(EngineKind::Native).data_dir(folder.path()).start().unwrap();
         let sessions = Sessions::new(node.handle());
         let add = |by| {
             let (sender, result) = oneshot::channel();

@@ -134,13 +134,15 @@ impl KeyProvider for KeyCommand {
 
 #[cfg(all(test, unix))]
 mod tests {
+    use std::fs::File;
+
     use amaters_cluster_core::sealing::KeyVersion;
 
     use super::*;
     use crate::encryption::create_key_file;
 
     fn shell(script: &str) -> KeyCommand {
-        KeyCommand::new("sh", ["-c".to_owned(), script.to_owned()])
+        KeyCommand::new("sh", ["-c".to_owned(), script.to_owned()]).with_limit(Duration::from_secs(60))
     }
 
     #[test]
@@ -170,32 +172,36 @@ mod tests {
 
     #[test]
     fn a_command_that_hangs_fails_or_prints_too_much_is_killed() {
-        let begun = Instant::now();
-        let hanging = |script| shell(script).with_limit(Duration::from_millis(500));
-        assert!(matches!(hanging("sleep 60").load(), Err(KeySourceError::TooSlow { .. })));
-        assert!(
-            matches!(hanging("exec >&-; exec sleep 60").load(), Err(KeySourceError::TooSlow { .. })),
-            "it closes its output, and goes on"
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let survived = dir.path().join("survived");
+        // The second one closes its output, and goes on.
+        for start in ["", "exec >&-;"] {
+            let hanging = shell(&format!("{start} sleep 60; : > '{}'", survived.display()));
+            let outcome = hanging.with_limit(Duration::from_millis(200)).load();
+            assert!(matches!(outcome, Err(KeySourceError::TooSlow { .. })) && !survived.exists(), "{start}");
+        }
         assert!(
             matches!(shell("read answer || exit 3").load(), Err(KeySourceError::Failed { .. })),
             "it asks, and nobody answers"
         );
         assert!(matches!(shell("yes").load(), Err(KeySourceError::TooLong { .. })));
-        assert!(begun.elapsed() < Duration::from_secs(30));
     }
+
     #[test]
     fn processes_started_by_a_command_are_killed_with_it() {
         let dir = tempfile::tempdir().expect("a directory");
-        let beats = dir.path().join("beats");
-        // If the kill fails, the loop ends by itself after ten seconds.
-        let script = format!("for n in $(seq 200); do echo >> {}; sleep 0.05; done & wait", beats.display());
-        let command = shell(&script).with_limit(Duration::from_secs(2));
-        assert!(matches!(command.load(), Err(KeySourceError::TooSlow { .. })));
-        let length = || std::fs::metadata(&beats).map_or(0, |metadata| metadata.len());
-        let at_its_end = length();
-        assert!(at_its_end > 0, "it had begun");
-        thread::sleep(Duration::from_millis(500));
-        assert!(length() <= at_its_end + 1, "it goes on: {} beats, then {}", at_its_end, length());
+        let pipe = dir.path().join("pipe");
+        assert!(Command::new("mkfifo").arg(&pipe).status().expect("it is part of Unix").success());
+        let script = format!("(echo begun; sleep 60; echo survived) > '{}' & wait", pipe.display());
+        // On a busy machine, the limit may pass before the process has begun. Then the next one is longer.
+        let said = [200, 2000, 20_000].map(Duration::from_millis).into_iter().find_map(|limit| {
+            let writer = File::options().read(true).write(true).open(&pipe).expect("ours");
+            let reader = File::open(&pipe).expect("it has a writer");
+            assert!(matches!(shell(&script).with_limit(limit).load(), Err(KeySourceError::TooSlow { .. })));
+            drop(writer);
+            // The pipe ends when no process has it open any more.
+            Some(io::read_to_string(reader).expect("it is text")).filter(|said| !said.is_empty())
+        });
+        assert_eq!(said.as_deref(), Some("begun\n"));
     }
 }

@@ -29,12 +29,24 @@ pub fn forbid_core_dumps() -> Result<(), KeySourceError> {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::env;
+    use std::process::Command;
+
     use rustix::process::{DumpableBehavior, dumpable_behavior};
 
     use super::*;
 
+    /// Runs in a process of its own, because other tests open files in `/proc/self`, which then belong to root.
     #[test]
     fn core_dumps_are_disabled() {
+        const IS_CHILD: &str = "UKEHI_TEST_OF_CORE_DUMPS";
+        if env::var_os(IS_CHILD).is_none() {
+            let mut child = Command::new(env::current_exe().expect("it has a path"));
+            let output = child.arg("core_dumps_are_disabled").env(IS_CHILD, "1").output().expect("it starts");
+            let said = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success() && said.contains(" 1 passed"), "{said}");
+            return;
+        }
         forbid_core_dumps().expect("Linux has it");
         assert_eq!(dumpable_behavior().expect("Linux has it"), DumpableBehavior::NotDumpable);
     }

@@ -75,9 +75,10 @@ mod tests {
 
     #[test]
     fn the_monotonic_clock_counts_nanoseconds_since_its_creation() {
+        let before = monotonic_time();
         let clock = SystemClock::default();
         let first = clock.now();
-        assert!(first.0 < 10_000_000_000, "{first:?}");
+        assert!(Duration::from_nanos(first.0) <= monotonic_time() - before, "{first:?}");
         sleep(Duration::from_millis(5));
         assert!(clock.now().since(first) >= Duration::from_millis(5));
     }

@@ -116,6 +116,12 @@ impl GuestLimits {
         if self.events > EVENTS { Err(LimitExceeded::Often("an event", EVENTS)) } else { Ok(()) }
     }
 
+    /// Keeps the current second from ending, however slowly a test runs.
+    #[cfg(test)]
+    pub(super) fn prolong_second(&mut self) {
+        self.second += Duration::from_secs(3600);
+    }
+
     fn reset_each_second(&mut self) {
         if self.second.elapsed() >= Duration::from_secs(1) {
             (self.second, self.jobs, self.events) = (Instant::now(), 0, 0);

@@ -216,8 +216,43 @@ impl Drop for EpochTicker {
 }
 
 #[cfg(test)]
+impl Sandbox {
+    /// The sandbox of all tests, which is compiled once. Its epoch advances only if a test
+    /// increments it, and its deadline is beyond what any test adds.
+    pub(crate) fn shared() -> Self {
+        static SHARED: std::sync::LazyLock<Sandbox> = std::sync::LazyLock::new(|| {
+            let limits = SandboxLimits { call_deadline: Duration::from_secs(3600), ..SandboxLimits::default() };
+            Sandbox { ticker: None, ..Sandbox::new(COMPONENT, limits).expect("the component loads") }
+        });
+        SHARED.clone()
+    }
+}
+
+#[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
+
+    #[test]
+    fn a_sandbox_increments_its_epoch_by_itself() {
+        // The texts `(component)` and `(module (func (export "f")))`, as bytes.
+        const EMPTY: &[u8] = b"\0asm\x0d\0\x01\0";
+        const NOTHING: &[u8] =
+            b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x07\x05\x01\x01f\0\0\x0a\x04\x01\x02\0\x0b";
+        let sandbox = Sandbox::new(EMPTY, SandboxLimits::default()).expect("it is a component");
+        let engine = sandbox.component.engine();
+        let (mut store, module) = (Store::new(engine, ()), Module::new(engine, NOTHING).expect("it is a module"));
+        store.set_epoch_deadline(1 << 32);
+        let instance = Instance::new(&mut store, &module, &[]).expect("it has no imports");
+        let nothing = instance.get_typed_func::<(), ()>(&mut store, "f").expect("it is exported");
+        store.set_epoch_deadline(2);
+        let end = Instant::now() + Duration::from_secs(60);
+        while nothing.call(&mut store, ()).is_ok() {
+            assert!(Instant::now() < end, "the deadline never passes");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
 
     #[test]
     fn a_deadline_is_never_shortened() {

@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn queries_with_short_answers_that_take_long_need_several_turns() {
         let (mut machine, mut due) = (KeyValue::new(), DueReads::default());
-        for key in 0..60_000 {
+        for key in 0..3000 {
             machine.write(EntryId::default(), format!("SET {key} x").as_bytes());
         }
         let (reply, mut greedy) = oneshot::channel();

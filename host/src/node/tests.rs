@@ -9,18 +9,25 @@ use amaters_cluster_core::{Config, NodeId, SnapshotPolicy, Status};
 mod encrypted;
 
 use super::{RaftNode, RaftNodeBuilder};
+use crate::engine::Sandbox;
 use crate::error::RaftError;
 use crate::kv::{Condition, Query, Reply, Slice, Write};
 use crate::node::runtime::EngineKind;
 use crate::transport::MemoryNetwork;
 use crate::wal::CorruptionPolicy;
 
+/// The deadline for events. Only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 /// Takes a snapshot every `entries` entries, so that a test needs only a few entries to get one.
 fn config(id: u64, voters: &[u64], entries: u64) -> Config {
     let mut config = Config::new(id, voters.to_vec());
     config.snapshots.policy = SnapshotPolicy { entries: Some(entries), bytes: None };
     config.snapshots.tail_entries = 10;
-    config.request_timeout = Duration::from_secs(10); // enough for several elections with slow syncs
+    // Each start of a cluster waits for an election, so these are only moderately long, and requests are repeated.
+    (config.election_timeout_min, config.election_timeout_max) = (Duration::from_millis(500), Duration::from_secs(1));
+    config.request_timeout = PATIENCE / 3;
+    config.disk_stall_timeout = PATIENCE;
     config
 }
 
@@ -33,10 +40,14 @@ fn start(dir: &Path, config: Config, network: &MemoryNetwork) -> Result<RaftNode
 
 /// Runs the core natively, which is faster than the sandbox.
 fn builder(dir: &Path, config: Config) -> RaftNodeBuilder {
-    sandboxed(dir, config).engine(EngineKind::Native)
+    on_disk(dir, config).engine(EngineKind::Native)
 }
 
 fn sandboxed(dir: &Path, config: Config) -> RaftNodeBuilder {
+    on_disk(dir, config).engine(EngineKind::Sandboxed(Sandbox::shared()))
+}
+
+fn on_disk(dir: &Path, config: Config) -> RaftNodeBuilder {
     RaftNode::builder(config).data_dir(dir).without_encryption().segment_size(64 << 10)
 }
 
@@ -46,6 +57,21 @@ fn alone(dir: &Path, entries: u64) -> Result<RaftNode, RaftError> {
 
 fn key(n: u32) -> String {
     format!("key {n}")
+}
+
+/// Repeats a request that a change of the leader has interrupted. A busy machine can cause one at any time.
+fn despite_elections<T>(request: impl Fn() -> Result<T, RaftError>) -> T {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let error = match request() {
+            Ok(answer) => return answer,
+            Err(error) => error,
+        };
+        let passes =
+            error.is_retryable() || matches!(error, RaftError::UnknownOutcome { .. } | RaftError::StateReplaced);
+        assert!(passes && Instant::now() < end, "{error:?}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 fn write(node: &RaftNode, numbers: std::ops::Range<u32>) {
@@ -59,12 +85,14 @@ fn write(node: &RaftNode, numbers: std::ops::Range<u32>) {
         }
         .encode()
     };
-    let outcomes = pollster::block_on(node.handle().propose(numbers.map(set).collect()));
-    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    despite_elections(|| {
+        let outcomes = pollster::block_on(node.handle().propose(numbers.clone().map(set).collect()));
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
+    });
 }
 
 fn count(node: &RaftNode) -> i64 {
-    let answer = node.query(Query::DbSize.encode()).expect("an answer");
+    let answer = despite_elections(|| node.query(Query::DbSize.encode()));
     match Reply::decode(&answer) {
         Some(Reply::Integer(count)) => count,
         other => panic!("{other:?}"),
@@ -72,13 +100,13 @@ fn count(node: &RaftNode) -> i64 {
 }
 
 fn wait_for(node: &RaftNode, what: &str, holds: impl Fn(&Status) -> bool) -> Status {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + PATIENCE;
     loop {
         let status = node.status().expect("a status");
         if holds(&status) {
             return status;
         }
-        assert!(Instant::now() < end, "not within 20 s: {what}: {status:?}");
+        assert!(Instant::now() < end, "timed out: {what}: {status:?}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

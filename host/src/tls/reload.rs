@@ -118,7 +118,31 @@ impl SharedTls {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use super::super::renew_certificates;
+    use super::super::tests::{certificates, open};
     use super::*;
+
+    #[test]
+    fn a_certificate_that_does_not_fit_its_key_is_not_used_until_it_is_replaced() {
+        let dir = certificates("prod", 10);
+        let tls = open(&dir, "node-1");
+        let (shared, cert) = (&tls.0, dir.path().join("node-1.pem"));
+        let (before, in_use) = (shared.now(), shared.files.read().expect("they are there").fingerprint());
+        let mut reloader = Reloader { in_use, unusable: None, warned: None };
+        fs::rename(&cert, dir.path().join("own.pem")).expect("ours");
+        fs::rename(dir.path().join("node-2.pem"), &cert).expect("ours");
+        for is_logged in [false, true] {
+            reloader.look(shared);
+            assert!(Arc::ptr_eq(&before, &shared.now()));
+            assert_eq!(reloader.unusable.map(|(_, told)| told), Some(is_logged));
+        }
+        fs::rename(dir.path().join("own.pem"), &cert).expect("ours");
+        renew_certificates(dir.path(), 100).expect("all is there");
+        reloader.look(shared);
+        assert_eq!((reloader.unusable, shared.holds_for().as_secs() / DAY.as_secs()), (None, 99));
+    }
 
     #[test]
     fn an_expiring_authority_causes_a_warning() {

@@ -8,11 +8,14 @@ use tokio::net::TcpListener;
 
 use super::*;
 
+/// The deadline for events. Only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 const NODE_1: NodeId = NodeId(1);
 const NODE_2: NodeId = NodeId(2);
 
 /// An authority with certificates for nodes 1 and 2 and an operator.
-fn certificates(cluster: &str, days: u32) -> tempfile::TempDir {
+pub(super) fn certificates(cluster: &str, days: u32) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     let nodes = [NODE_1, NODE_2].map(|id| (id, vec!["db.example".to_owned(), "10.0.0.1".to_owned()])).to_vec();
     let wanted = NewCertificates { cluster: cluster.to_owned(), nodes, days, ..NewCertificates::default() };
@@ -24,13 +27,13 @@ fn files(dir: &Path, owner: &str) -> TlsFiles {
     TlsFiles { ca: dir.join("ca.pem"), cert: dir.join(format!("{owner}.pem")), key: dir.join(format!("{owner}.key")) }
 }
 
-fn open(dir: &tempfile::TempDir, owner: &str) -> Tls {
+pub(super) fn open(dir: &tempfile::TempDir, owner: &str) -> Tls {
     Tls::open(files(dir.path(), owner)).expect("they are good")
 }
 
 /// Waits until certificates that are valid for zero days have expired.
 fn expired(dir: &Path, owner: &str) -> TlsError {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         match Tls::open(files(dir, owner)) {
             Err(error) => return error,
@@ -175,11 +178,20 @@ async fn clusters_with_a_common_authority_are_distinguished() {
 
 #[tokio::test]
 async fn an_expired_certificate_is_rejected_for_new_connections() {
-    let (prod, brief) = (certificates("prod", 365), tempfile::tempdir().expect("a directory"));
-    create::sign_anything(prod.path(), brief.path(), &Identity::node("prod", NODE_1), Duration::from_secs(3));
-    let (old, two) = (open(&brief, "node-1"), open(&prod, "node-2"));
-    assert!(meet(&old, &two, Admit::Nodes).await.1.is_ok(), "it holds still");
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let prod = certificates("prod", 365);
+    let two = open(&prod, "node-2");
+    // On a busy machine, a certificate may expire before its first use. Then the next one holds for longer.
+    let mut lifetimes = [2, 8, 32].map(Duration::from_secs).into_iter();
+    let (old, _files) = loop {
+        let (brief, lifetime) = (tempfile::tempdir().expect("a directory"), lifetimes.next().expect("one is accepted"));
+        create::sign_anything(prod.path(), brief.path(), &Identity::node("prod", NODE_1), lifetime);
+        if let Ok(old) = Tls::open(files(brief.path(), "node-1"))
+            && meet(&old, &two, Admit::Nodes).await.1.is_ok()
+        {
+            break (old, brief);
+        }
+    };
+    let deadline = Instant::now() + PATIENCE;
     let refused = loop {
         if let (_, Err(refused)) = meet(&old, &two, Admit::Nodes).await {
             break refused;
@@ -207,21 +219,18 @@ async fn a_client_without_tls_receives_a_hint_in_the_ports_protocol() {
 }
 
 #[test]
-fn changed_files_are_reloaded_if_they_are_valid() {
+fn changed_files_are_reloaded() {
     let dir = certificates("prod", 10);
     let tls = open(&dir, "node-1");
     let left = || tls.holds_for().as_secs() / 86_400;
     assert_eq!(left(), 9);
     let cert = dir.path().join("node-1.pem");
-    fs::copy(dir.path().join("node-2.pem"), &cert).expect("ours");
-    std::thread::sleep(Duration::from_millis(2500)); // long enough for two checks
-    assert_eq!(left(), 9, "what does not fit its key is not used");
     fs::remove_file(&cert).expect("ours");
     let nodes = vec![(NODE_1, vec!["::1".to_owned()])];
     fs::remove_file(dir.path().join("node-1.key")).expect("ours");
     let wanted = NewCertificates { cluster: "prod".to_owned(), nodes, operators: Vec::new(), days: 100 };
     wanted.create(dir.path()).expect("there is none now");
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     while left() != 99 {
         assert!(Instant::now() < deadline, "the new certificate is not used");
         std::thread::sleep(Duration::from_millis(20));
@@ -244,5 +253,5 @@ async fn the_end_of_a_connection_is_noticed_behind_unread_data() {
     timeout(Duration::from_millis(20), right.ended()).await.expect_err("it has not ended");
     left.shutdown().await.expect("it says so");
     drop(left);
-    timeout(Duration::from_secs(20), right.ended()).await.expect("it is noticed").expect("it ended in order");
+    timeout(PATIENCE, right.ended()).await.expect("it is noticed").expect("it ended in order");
 }

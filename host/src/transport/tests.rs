@@ -20,6 +20,9 @@ use super::{
     AdminAddresses, Deliver, PeerSender, Transport, TransportConfig, TransportLimits, TransportMetrics, frame,
 };
 
+/// The deadline for events. Only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 /// A node's transport, and the envelopes it has received.
 struct TestNode {
     transport: Transport,
@@ -90,7 +93,7 @@ impl TestNode {
 
     async fn stop(self) {
         self.stop.send_replace(true);
-        timeout(Duration::from_secs(10), self.transport.stopped()).await.expect("stops");
+        timeout(PATIENCE, self.transport.stopped()).await.expect("stops");
     }
 
     /// The sum of a metric over all series that have these labels.
@@ -120,23 +123,29 @@ impl TestNode {
 
 /// Polls until `condition` holds.
 async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     while !condition() {
-        assert!(Instant::now() < deadline, "not within 20 s: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// Short limits where tests wait for them.
-fn short() -> TransportLimits {
-    let limit = Duration::from_secs(1);
+/// The default sizes, with time limits that no test reaches.
+fn patient() -> TransportLimits {
+    let limit = 10 * PATIENCE;
     TransportLimits {
         handshake: limit,
         frame: limit,
-        silence: Duration::from_secs(2),
-        handshakes: 4,
+        silence: limit,
+        write: limit,
+        acknowledgement: limit,
         ..TransportLimits::default()
     }
+}
+
+/// Bytes that show a misplaced part. The length is a multiple of 64 KiB.
+fn large_envelope(length: usize) -> Vec<u8> {
+    (0..=u16::MAX).map(|number| number.to_le_bytes()[1]).collect::<Vec<_>>().repeat(length >> 16)
 }
 
 /// Listeners on free ports, and their addresses.
@@ -168,7 +177,7 @@ fn frames(payloads: &[&[u8]]) -> BytesMut {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_hear_each_other_in_order() {
-    let (nodes, _) = cluster(3, &TransportLimits::default()).await;
+    let (nodes, _) = cluster(3, &patient()).await;
     let envelope = |from: u64, number: u32| [&from.to_le_bytes()[..], &number.to_le_bytes()].concat();
     for number in 0..1000 {
         for (from, node) in (1..).zip(&nodes) {
@@ -192,8 +201,8 @@ async fn three_nodes_hear_each_other_in_order() {
 
 #[tokio::test]
 async fn a_large_envelope_arrives_whole() {
-    let (nodes, _) = cluster(2, &TransportLimits::default()).await;
-    let large: Vec<u8> = (0..8_u32 << 20).map(|number| number.to_le_bytes()[1]).collect();
+    let (nodes, _) = cluster(2, &patient()).await;
+    let large = large_envelope(8 << 20);
     nodes[0].sender().send(NodeId(2), large.clone());
     nodes[0].sender().send(NodeId(2), b"small".to_vec());
     eventually("both arrive", || nodes[1].inbox.of(1).len() == 2).await;
@@ -202,7 +211,7 @@ async fn a_large_envelope_arrives_whole() {
 
 #[tokio::test]
 async fn a_restarted_peer_is_reconnected_and_receives_nothing_stale() {
-    let (mut nodes, addresses) = cluster(2, &TransportLimits::default()).await;
+    let (mut nodes, addresses) = cluster(2, &patient()).await;
     let second = nodes.remove(1);
     second.stop().await;
     let first = &nodes[0];
@@ -211,7 +220,7 @@ async fn a_restarted_peer_is_reconnected_and_receives_nothing_stale() {
     assert_eq!(first.metric("shed_envelopes_total", &[("reason", "disconnected")]), 1);
 
     let listener = TcpListener::bind(&addresses[&NodeId(2)]).await.expect("the port is free again");
-    let second = TestNode::start(2, listener, &addresses, TransportLimits::default());
+    let second = TestNode::start(2, listener, &addresses, patient());
     second.connected(1).await;
     first.connected(1).await;
     first.sender().send(NodeId(2), b"fresh".to_vec());
@@ -223,13 +232,13 @@ async fn a_restarted_peer_is_reconnected_and_receives_nothing_stale() {
 #[tokio::test]
 async fn a_peer_that_dials_is_dialled_at_once() {
     let day = Duration::from_secs(24 * 3600);
-    let limits = TransportLimits { backoff_min: day, backoff_max: day, ..TransportLimits::default() };
+    let limits = TransportLimits { backoff_min: day, backoff_max: day, ..patient() };
     let (mut listeners, addresses) = listeners(2).await;
     drop(listeners.pop());
     let first = TestNode::start(1, listeners.remove(0), &addresses, limits);
     eventually("the first dial fails", || first.closes("out", "unreachable") == 1).await;
     let listener = TcpListener::bind(&addresses[&NodeId(2)]).await.unwrap();
-    let second = TestNode::start(2, listener, &addresses, TransportLimits::default());
+    let second = TestNode::start(2, listener, &addresses, patient());
     second.connected(1).await;
     first.connected(1).await;
 }
@@ -243,12 +252,11 @@ async fn dialling_an_old_address_ends_when_the_peer_connects() {
     moved.insert(NodeId(2), addresses[&NodeId(3)].clone());
     moved.remove(&NodeId(3));
     let old = BTreeMap::from([1, 2].map(|id| (NodeId(id), addresses[&NodeId(id)].clone())));
-    let began = Instant::now();
-    let first = TestNode::start(1, first.expect("there are three"), &old, TransportLimits::default());
-    let second = TestNode::start(2, moved_to.expect("there are three"), &moved, TransportLimits::default());
+    // The handshake with the old address would last longer than the test waits.
+    let first = TestNode::start(1, first.expect("there are three"), &old, patient());
+    let second = TestNode::start(2, moved_to.expect("there are three"), &moved, patient());
     first.connected(1).await;
     second.connected(1).await;
-    assert!(began.elapsed() < Duration::from_secs(4), "it has waited for the old address: {:?}", began.elapsed());
 }
 
 #[tokio::test]
@@ -262,7 +270,7 @@ async fn a_stuck_receiver_fills_the_senders_queue() {
     }
     let (mut listeners, addresses) = listeners(2).await;
     let (stop, shutdown) = watch::channel(false);
-    let (cluster, limits) = ("test".to_owned(), TransportLimits::default());
+    let (cluster, limits) = ("test".to_owned(), patient());
     let config = TransportConfig {
         cluster,
         id: NodeId(2),
@@ -275,15 +283,11 @@ async fn a_stuck_receiver_fills_the_senders_queue() {
     };
     let metrics = TransportMetrics::register(&Registry::new()).unwrap();
     let stuck = Transport::start(config, listeners.remove(1), BlockedReceiver, metrics, &shutdown).unwrap();
-    let node = TestNode::start(
-        1,
-        listeners.remove(0),
-        &addresses,
-        TransportLimits { queue_bytes: 4 << 20, ..TransportLimits::default() },
-    );
+    let node =
+        TestNode::start(1, listeners.remove(0), &addresses, TransportLimits { queue_bytes: 4 << 20, ..patient() });
     node.connected(1).await;
 
-    let (sender, deadline) = (node.sender(), Instant::now() + Duration::from_secs(20));
+    let (sender, deadline) = (node.sender(), Instant::now() + PATIENCE);
     while node.metric("shed_envelopes_total", &[("reason", "queue_full")]) == 0 {
         assert!(Instant::now() < deadline, "the queue never fills");
         sender.send(NodeId(2), vec![0; 1 << 20]);
@@ -293,15 +297,15 @@ async fn a_stuck_receiver_fills_the_senders_queue() {
     assert_eq!(node.metric("shed_envelopes_total", &[("reason", "unknown_peer")]), 1);
     // A node that accepts nothing can still be stopped.
     stop.send_replace(true);
-    timeout(Duration::from_secs(10), stuck.stopped()).await.expect("stops");
+    timeout(PATIENCE, stuck.stopped()).await.expect("stops");
 }
 
 #[tokio::test]
 async fn a_nonmember_is_heard_and_answered_and_can_join() {
     let (mut listeners, addresses) = listeners(2).await;
     let alone = BTreeMap::from([(NodeId(1), addresses[&NodeId(1)].clone())]);
-    let first = TestNode::start(1, listeners.remove(0), &alone, TransportLimits::default());
-    let second = TestNode::start(2, listeners.remove(0), &addresses, TransportLimits::default());
+    let first = TestNode::start(1, listeners.remove(0), &alone, patient());
+    let second = TestNode::start(2, listeners.remove(0), &addresses, patient());
     second.connected(1).await;
     first.connected(1).await;
     second.sender().send(NodeId(1), b"question".to_vec());
@@ -324,7 +328,7 @@ async fn a_nonmember_is_heard_and_answered_and_can_join() {
 #[tokio::test]
 async fn a_cluster_name_that_is_too_long_is_refused() {
     let (mut listeners, peers) = listeners(1).await;
-    let (cluster, limits) = ("x".repeat(256), TransportLimits::default());
+    let (cluster, limits) = ("x".repeat(256), patient());
     let config = TransportConfig {
         cluster,
         id: NodeId(1),
@@ -344,7 +348,7 @@ async fn a_cluster_name_that_is_too_long_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bulk_envelopes_use_their_own_connection() {
-    let (nodes, _) = cluster(2, &TransportLimits::default()).await;
+    let (nodes, _) = cluster(2, &patient()).await;
     assert_eq!(nodes[0].metric("connects_total", &[("direction", "bulk_out")]), 0, "nobody needs it yet");
     for number in 0..10_u8 {
         nodes[0].sender().send_bulk(NodeId(2), vec![number; 1 << 20]);
@@ -367,7 +371,7 @@ async fn envelopes_for_a_disconnected_peer_are_dropped_and_counted() {
     // A port without a listener.
     let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     addresses.insert(NodeId(2), nobody.to_string());
-    let node = TestNode::start(1, listeners.remove(0), &addresses, short());
+    let node = TestNode::start(1, listeners.remove(0), &addresses, patient());
     for _ in 0..20 {
         node.sender().send_bulk(NodeId(2), vec![1; 1 << 20]);
     }

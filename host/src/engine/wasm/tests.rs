@@ -1,12 +1,13 @@
 mod guest_limits;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use amaters_cluster_core::{Effect, NodeId, Ticket, Timestamp, Token};
 
 use super::super::accelerator::strings;
-use super::super::{COMPONENT, Clock, SandboxLimits, SystemClock};
+use super::super::{Clock, SandboxLimits, SystemClock};
 use super::*;
 
 /// Completes storage operations at once, and records other effects.
@@ -15,8 +16,8 @@ struct RecordingDriver {
     persisted: Option<Ticket>,
     applied: Vec<Vec<u8>>,
     served: Vec<Token>,
-    /// The duration of each `apply`.
-    slowness: Duration,
+    /// The number of epochs that pass in each `apply`.
+    slowness: u64,
 }
 
 impl Driver for RecordingDriver {
@@ -24,7 +25,7 @@ impl Driver for RecordingDriver {
         match effect {
             Effect::Persist { ticket, .. } => self.persisted = Some(ticket),
             Effect::Apply { commands } => {
-                std::thread::sleep(self.slowness);
+                pass_epochs(self.slowness);
                 self.applied.extend(commands.iter().map(|it| it.command.to_vec()));
             }
             Effect::ServeReads { tokens } => self.served.extend(tokens),
@@ -34,8 +35,20 @@ impl Driver for RecordingDriver {
     }
 }
 
+/// Held by the tests that let epochs pass or have a short deadline, because all share one engine.
+static EPOCHS: Mutex<()> = Mutex::new(());
+
+fn pass_epochs(count: u64) {
+    (0..count).for_each(|_| Sandbox::shared().component.engine().increment_epoch());
+}
+
+/// The default limits, with a deadline that no test reaches.
+fn patient() -> SandboxLimits {
+    Sandbox::shared().limits
+}
+
 fn engine(limits: SandboxLimits, ambient: ClockAndRandom) -> WasmEngine<RecordingDriver> {
-    let sandbox = Sandbox::new(COMPONENT, limits).expect("the component loads");
+    let sandbox = Sandbox { limits, ..Sandbox::shared() };
     WasmEngine::new(&sandbox, &Config::new(NodeId(1), vec![NodeId(1)]), RecordingDriver::default(), ambient)
         .expect("it is set up")
 }
@@ -46,9 +59,9 @@ fn proposal(token: u64, command: Vec<u8>) -> Input {
 
 /// Runs turns until the only voter has elected itself and `done` returns true.
 fn settle(engine: &mut WasmEngine<RecordingDriver>, mut inputs: Vec<Input>, done: impl Fn(&RecordingDriver) -> bool) {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + Duration::from_secs(60);
     while !done(engine.driver()) {
-        assert!(Instant::now() < end, "nothing came of it in 10 s: {:?}", engine.status());
+        assert!(Instant::now() < end, "nothing came of it in 60 s: {:?}", engine.status());
         inputs.extend(engine.driver().persisted.take().map(|ticket| Input::Persisted { ticket }));
         engine.turn(std::mem::take(&mut inputs)).expect("a turn");
     }
@@ -56,7 +69,7 @@ fn settle(engine: &mut WasmEngine<RecordingDriver>, mut inputs: Vec<Input>, done
 
 #[test]
 fn a_sandboxed_node_applies_commands_and_serves_reads() {
-    let mut engine = engine(SandboxLimits::default(), ClockAndRandom::system());
+    let mut engine = engine(patient(), ClockAndRandom::system());
     engine.start().expect("it starts");
     let proposals = vec![proposal(7, b"x=1".to_vec())];
     settle(&mut engine, proposals, |driver| driver.applied == [b"x=1"]);
@@ -101,10 +114,10 @@ fn the_accelerator_limits_keys_and_validates_input() {
 
 #[test]
 fn a_call_out_of_order_is_refused_with_a_reason() {
-    let mut engine = engine(SandboxLimits::default(), ClockAndRandom::system());
+    let mut engine = engine(patient(), ClockAndRandom::system());
     let trap = engine.turn(Vec::new()).expect_err("it is not started").to_string();
     assert!(trap.contains("the host called a node that is not started"), "{trap}");
-    let mut engine = self::engine(SandboxLimits::default(), ClockAndRandom::system());
+    let mut engine = self::engine(patient(), ClockAndRandom::system());
     engine.start().expect("it starts");
     let refused = engine.start().expect_err("twice").to_string();
     assert_eq!(refused, "the component rejected its settings: `start` belongs after `configure`, once");
@@ -113,7 +126,7 @@ fn a_call_out_of_order_is_refused_with_a_reason() {
 
 #[test]
 fn an_invalid_journal_is_refused_with_the_guests_reason() {
-    let mut engine = engine(SandboxLimits::default(), ClockAndRandom::system());
+    let mut engine = engine(patient(), ClockAndRandom::system());
     let refused =
         engine.recover(vec![Operation::HardState(b"not a hard state".to_vec())]).expect_err("refused").to_string();
     assert!(refused.starts_with("the journal belongs to another node, or is incomplete: "), "{refused}");
@@ -121,7 +134,7 @@ fn an_invalid_journal_is_refused_with_the_guests_reason() {
 
 #[test]
 fn memory_is_limited() {
-    let limits = SandboxLimits { memory: 4 << 20, ..SandboxLimits::default() };
+    let limits = SandboxLimits { memory: 4 << 20, ..patient() };
     let mut engine = engine(limits, ClockAndRandom::system());
     engine.start().expect("it starts");
     let proposals = (0..8).map(|token| proposal(token, vec![0; 1 << 20])).collect();
@@ -131,10 +144,11 @@ fn memory_is_limited() {
 
 #[test]
 fn time_in_the_state_machine_does_not_count_against_the_guest() {
-    let limits = SandboxLimits { call_deadline: Duration::from_secs(1), ..SandboxLimits::default() };
+    let _epochs = EPOCHS.lock().unwrap_or_else(PoisonError::into_inner);
+    let limits = SandboxLimits { call_deadline: Duration::from_secs(1), ..patient() };
     let mut engine = engine(limits, ClockAndRandom::system());
     engine.start().expect("it starts");
-    engine.driver().slowness = Duration::from_secs(3);
+    engine.driver().slowness = 30; // three times the deadline
     settle(&mut engine, vec![proposal(7, b"x=1".to_vec())], |driver| driver.applied == [b"x=1"]);
     assert!(engine.status().is_ok(), "the instance lives on");
 }
@@ -142,12 +156,10 @@ fn time_in_the_state_machine_does_not_count_against_the_guest() {
 /// A clock that uses up the deadline of the guest's call.
 #[test]
 fn a_call_that_exceeds_its_deadline_is_interrupted() {
-    struct SlowClock(SystemClock, AtomicBool);
+    struct SlowClock(SystemClock, AtomicU64);
     impl Clock for SlowClock {
         fn now(&self) -> amaters_cluster_core::Instant {
-            if self.1.swap(true, Ordering::Relaxed) {
-                std::thread::sleep(Duration::from_secs(3));
-            }
+            pass_epochs(self.1.swap(0, Ordering::Relaxed));
             self.0.now()
         }
 
@@ -155,17 +167,22 @@ fn a_call_that_exceeds_its_deadline_is_interrupted() {
             self.0.wall_time()
         }
     }
-    let limits = SandboxLimits { call_deadline: Duration::from_secs(1), ..SandboxLimits::default() };
-    let clock = Arc::new(SlowClock(SystemClock::default(), AtomicBool::new(false)));
-    let mut engine = engine(limits, ClockAndRandom { clock, seed: None });
-    engine.start().expect("the first reading is quick");
-    let trap = engine.turn(Vec::new()).expect_err("the second is not").to_string();
+    let _epochs = EPOCHS.lock().unwrap_or_else(PoisonError::into_inner);
+    let limits = SandboxLimits { call_deadline: Duration::from_secs(1), ..patient() };
+    let clock = Arc::new(SlowClock(SystemClock::default(), AtomicU64::new(0)));
+    let mut engine = engine(limits, ClockAndRandom { clock: Arc::clone(&clock) as Arc<dyn Clock>, seed: None });
+    engine.start().expect("it starts");
+    clock.1.store(10, Ordering::Relaxed);
+    engine.turn(Vec::new()).expect("ten epochs of 100 ms are within the deadline");
+    clock.1.store(11, Ordering::Relaxed);
+    let trap = engine.turn(Vec::new()).expect_err("eleven are not").to_string();
     assert_eq!(trap, "the component trapped: a call did not return within 1000 ms");
 }
 
 #[test]
 fn the_status_shows_that_the_wall_clock_was_set_back() {
-    const HOUR: u64 = 3_600_000;
+    const MINUTE: u64 = 60_000;
+    const HOUR: u64 = 60 * MINUTE;
     struct SetClock(SystemClock, AtomicU64);
     impl Clock for SetClock {
         fn now(&self) -> amaters_cluster_core::Instant {
@@ -177,14 +194,13 @@ fn the_status_shows_that_the_wall_clock_was_set_back() {
         }
     }
     let clock = Arc::new(SetClock(SystemClock::default(), AtomicU64::new(0)));
-    let mut engine =
-        engine(SandboxLimits::default(), ClockAndRandom { clock: Arc::clone(&clock) as Arc<dyn Clock>, seed: None });
+    let mut engine = engine(patient(), ClockAndRandom { clock: Arc::clone(&clock) as Arc<dyn Clock>, seed: None });
     engine.start().expect("it starts");
     settle(&mut engine, vec![proposal(7, b"x=1".to_vec())], |driver| driver.applied == [b"x=1"]);
     let skew = engine.status().expect("a status").clock_skew_ms;
-    assert!(skew.abs() < 1000, "{skew}");
+    assert!(skew.unsigned_abs() < MINUTE, "{skew}");
     clock.1.store(HOUR, Ordering::Relaxed);
     engine.turn(Vec::new()).expect("a turn");
     let skew = engine.status().expect("a status").clock_skew_ms;
-    assert!(skew.unsigned_abs().abs_diff(HOUR) < 1000 && skew < 0, "{skew}");
+    assert!(skew.unsigned_abs().abs_diff(HOUR) < MINUTE && skew < 0, "{skew}");
 }

@@ -124,9 +124,9 @@ fn a_node_with_a_diverged_log_stops_and_keeps_its_data() {
         let meet =
             |world: &str, id: u64| start(world, id, &network, &registries[usize::try_from(id).expect("small") - 1]);
         let nodes = [meet(&one, 1), meet(&one, 2), meet(&other, 3)];
-        let end = Instant::now() + Duration::from_secs(20);
+        let end = Instant::now() + PATIENCE;
         while !nodes.iter().any(|node| *node.ended().borrow()) {
-            assert!(Instant::now() < end, "nobody has noticed in 20 s");
+            assert!(Instant::now() < end, "nobody has noticed");
             std::thread::sleep(Duration::from_millis(5));
         }
         let families = registries.iter().flat_map(Registry::gather).filter(|family| family.name() == DIVERGENCES);

@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::engine::{COMPONENT, Sandbox, SandboxLimits};
+use crate::engine::Sandbox;
 use crate::error::with_causes;
-use crate::witness::{MemoryWitness, Witness, WitnessError, WitnessObject, WitnessState, WitnessStatus, WriteOutcome};
+use crate::witness::{
+    MAX_DELAY, MemoryWitness, Witness, WitnessError, WitnessObject, WitnessState, WitnessStatus, WriteOutcome,
+};
 use crate::{EngineKind, MemoryNetwork, RaftConfig, RaftNode, RaftNodeBuilder};
 
 fn engines() -> [Box<dyn Fn() -> EngineKind>; 2] {
-    let sandbox = Sandbox::new(COMPONENT, SandboxLimits::default()).expect("the component is valid");
-    [Box::new(|| EngineKind::Native), Box::new(move || EngineKind::Sandboxed(sandbox.clone()))]
+    [Box::new(|| EngineKind::Native), Box::new(|| EngineKind::Sandboxed(Sandbox::shared()))]
 }
 
 fn builder(id: u64, network: &MemoryNetwork, engine: EngineKind) -> RaftNodeBuilder {
@@ -20,7 +21,10 @@ fn builder(id: u64, network: &MemoryNetwork, engine: EngineKind) -> RaftNodeBuil
 
 fn pair(engine: &dyn Fn() -> EngineKind, witness: &(impl Witness + Clone)) -> [RaftNode; 2] {
     let network = MemoryNetwork::default();
-    [1, 2].map(|id| builder(id, &network, engine()).witness(witness.clone()).start().expect("it starts"))
+    // Only node 2 goes on alone, and not because a busy machine holds up node 1 for a moment.
+    [(1, MAX_DELAY), (2, Duration::from_secs(2))].map(|(id, delay)| {
+        builder(id, &network, engine()).witness(witness.clone()).witness_delay(delay).start().expect("it starts")
+    })
 }
 
 fn wait_for<T>(what: &str, mut answer: impl FnMut() -> Option<T>) -> T {
@@ -54,7 +58,7 @@ fn a_node_goes_on_alone_once_it_reaches_the_witness() {
         wait_for_status(&two, "it says why", |status| status.to_string().ends_with("the witness is down"));
         witness.set_down(false);
         wait_for("a write of node 2 alone", || two.propose("SET after 2").ok());
-        assert_eq!(two.query("GET before").expect("it leads"), "1");
+        assert_eq!(wait_for("a read of node 2 alone", || two.query("GET before").ok()), "1");
         let alone = two.witness_status().expect("it runs").expect("it has a witness");
         assert_eq!((alone.state, alone.node.0), (WitnessState::Alone, 2));
         assert!(alone.writes > 0 && alone.failures > 0, "{alone:?}");

@@ -179,6 +179,17 @@ fn replay(operations: &[Operation]) -> (u64, BTreeMap<u64, Vec<u8>>, u64) {
 
 #[test]
 fn h35_a_crash_at_any_point_loses_nothing_reported() {
+    crash_at_each_call(3);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn h35_a_crash_at_any_point_loses_nothing_reported_with_more_seeds() {
+    crash_at_each_call(6);
+}
+
+/// Each seed is another choice of the unsynced data that survives.
+fn crash_at_each_call(seeds: u64) {
     let calls = {
         let (disk, mut model) = (FaultyDisk::default(), ExpectedData::default());
         model.run(&disk).expect("the disk is well");
@@ -188,7 +199,7 @@ fn h35_a_crash_at_any_point_loses_nothing_reported() {
     assert!(calls > 200, "the run is long enough to matter: {calls} calls");
     for at in 0..calls {
         // Unsynced data is lost, kept, or partly kept.
-        for seed in 0..6 {
+        for seed in 0..seeds {
             let mut coin = TestRng(seed * 10_000 + at as u64);
             let (disk, mut model) = (FaultyDisk::default(), ExpectedData::default());
             let keeps = |coin: &mut TestRng| if seed < 2 { seed == 1 } else { coin.flip() };

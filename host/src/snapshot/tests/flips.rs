@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use amaters_cluster_core::{
     ClusterId, Config, Effect, EntryId, EntryKind, LogIndex, Node, NodeId, Operation, PersistentState, SnapshotPolicy,
@@ -34,6 +35,7 @@ fn config() -> Config {
     let mut config = Config::new(1, vec![1]);
     config.snapshots.policy = SnapshotPolicy::NEVER;
     config.snapshots.tail_entries = 5;
+    (config.request_timeout, config.disk_stall_timeout) = (Duration::from_secs(60), Duration::from_secs(60));
     config
 }
 
@@ -154,6 +156,17 @@ fn is_refused(disk: &FaultyDisk, path: &Path, at: usize, mask: u8, expected: &Re
 
 #[test]
 fn h34_any_flipped_byte_of_journal_or_snapshots_is_refused_or_harmless() {
+    flip_bytes(29);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn every_flipped_byte_of_journal_or_snapshots_is_refused_or_harmless() {
+    flip_bytes(1);
+}
+
+/// Flips a bit in each of the first and last 64 bytes of each file, and in every `step`th byte between them.
+fn flip_bytes(step: usize) {
     let dir = tempfile::tempdir().unwrap();
     run_a_node(dir.path());
     let disk = in_memory(dir.path());
@@ -161,12 +174,13 @@ fn h34_any_flipped_byte_of_journal_or_snapshots_is_refused_or_harmless() {
     assert!(expected.state != KeyValue::default() && expected.last.index.0 >= 440, "{:?}", expected.last);
     let (mut bytes, mut refused) = (0, 0);
     for path in disk.names() {
-        for at in 0..disk.get(&path).unwrap().len() {
+        let length = disk.get(&path).unwrap().len();
+        for at in (0..length).filter(|at| *at < 64 || at + 64 >= length || at.is_multiple_of(step)) {
             bytes += 1;
             refused += usize::from(is_refused(&disk, &path, at, 1 << (at % 8), &expected));
         }
     }
-    assert!(refused > 10_000, "the journal's records are most of it: {refused} of {bytes}");
+    assert!(refused > 10_000 / step, "the journal's records are most of it: {refused} of {bytes}");
 }
 
 /// Appends a group with a vote to the journal, as left by a killed node: no later record proves

@@ -9,8 +9,26 @@ use super::super::handshake::VERSION;
 use super::super::handshake::tests::hello_of;
 use super::*;
 
-#[tokio::test]
+/// Short limits where tests wait for them.
+fn short() -> TransportLimits {
+    let limit = Duration::from_secs(1);
+    TransportLimits { handshake: limit, frame: limit, silence: 2 * limit, handshakes: 4, ..patient() }
+}
+
+/// Advances the paused clock by 5 ms whenever all tasks wait, and gives the sockets a millisecond of real time
+/// for it. So neither slow code nor a busy machine uses up a time limit.
+fn count_only_idle_time() {
+    tokio::spawn(async {
+        loop {
+            sleep(Duration::from_millis(5)).await;
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_connections_are_closed_without_affecting_others() {
+    count_only_idle_time();
     let (nodes, addresses) = cluster(2, &short()).await;
     let port: SocketAddr = addresses[&NodeId(2)].parse().unwrap();
     let good = || frames(&[b"envelope"]);
@@ -64,7 +82,7 @@ async fn invalid_connections_are_closed_without_affecting_others() {
         if !stays {
             drop(stream);
         }
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + PATIENCE;
         while node.closes("in", reason) != 1 {
             assert!(Instant::now() < deadline, "{reason}");
             keeper.write_all(&good()).await.expect("the good peer is still connected");
@@ -97,7 +115,7 @@ async fn assert_delivery(nodes: &[TestNode], to: usize, from: usize) {
 
 #[tokio::test]
 async fn nodes_exchange_their_administration_addresses() {
-    let (nodes, _) = cluster(2, &TransportLimits::default()).await;
+    let (nodes, _) = cluster(2, &patient()).await;
     for (node, other, said) in [(0, NodeId(2), "admin2:1"), (1, NodeId(1), "admin1:1")] {
         eventually("it has heard", || nodes[node].admin.of(other).as_deref() == Some(said)).await;
     }
@@ -109,8 +127,8 @@ async fn the_dialling_side_learns_why_it_is_refused() {
     // Node 1 has node 2's address for node 3.
     let mut wrong = addresses.clone();
     wrong.insert(NodeId(3), addresses[&NodeId(2)].clone());
-    let second = TestNode::start(2, listeners.remove(1), &addresses, TransportLimits::default());
-    let first = TestNode::start(1, listeners.remove(0), &wrong, TransportLimits::default());
+    let second = TestNode::start(2, listeners.remove(1), &addresses, patient());
+    let first = TestNode::start(1, listeners.remove(0), &wrong, patient());
     eventually("both sides count it", || {
         first.closes("out", "refused_wrong_node") > 0 && second.closes("in", "wrong_node") > 0
     })
@@ -121,7 +139,7 @@ async fn the_dialling_side_learns_why_it_is_refused() {
 #[tokio::test]
 async fn silent_connections_do_not_lock_out_a_peer() {
     let (mut listeners, addresses) = listeners(2).await;
-    let limits = TransportLimits { handshakes: 4, handshake: Duration::from_secs(600), ..TransportLimits::default() };
+    let limits = TransportLimits { handshakes: 4, ..patient() };
     let node = TestNode::start(2, listeners.remove(1), &addresses, limits);
     let port: SocketAddr = addresses[&NodeId(2)].parse().unwrap();
     let mut strangers = Vec::new();
@@ -136,7 +154,7 @@ async fn silent_connections_do_not_lock_out_a_peer() {
 #[tokio::test]
 async fn a_newer_connection_of_a_peer_replaces_the_older() {
     let (mut listeners, addresses) = listeners(2).await;
-    let node = TestNode::start(2, listeners.remove(1), &addresses, TransportLimits::default());
+    let node = TestNode::start(2, listeners.remove(1), &addresses, patient());
     let port: SocketAddr = addresses[&NodeId(2)].parse().unwrap();
     let mut older = peer(port, 1, 2).await;
     let mut newer = peer(port, 1, 2).await;

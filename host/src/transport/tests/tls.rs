@@ -27,12 +27,12 @@ async fn nodes_communicate_over_tls_in_both_lanes() {
     let (certificates, (mut listeners, addresses)) = (Certificates::new(), listeners(2).await);
     let nodes = [1, 2].map(|id| {
         let tls = certificates.of(&format!("node-{id}"));
-        TestNode::start_with(id, listeners.remove(0), &addresses, TransportLimits::default(), tls)
+        TestNode::start_with(id, listeners.remove(0), &addresses, patient(), tls)
     });
     for node in &nodes {
         node.connected(1).await;
     }
-    let large: Vec<u8> = (0..4_u32 << 20).map(|number| number.to_le_bytes()[1]).collect();
+    let large = large_envelope(4 << 20);
     for number in 0..1000_u32 {
         nodes[0].sender().send(NodeId(2), number.to_le_bytes().to_vec());
     }
@@ -61,9 +61,8 @@ async fn invalid_certificates_are_refused_and_counted_on_both_sides() {
     ] {
         let (mut listeners, addresses) = listeners(2).await;
         let alone = BTreeMap::from([(NodeId(2), addresses[&NodeId(2)].clone())]);
-        let second =
-            TestNode::start_with(2, listeners.remove(1), &alone, TransportLimits::default(), certificates.of("node-2"));
-        let first = TestNode::start_with(1, listeners.remove(0), &addresses, TransportLimits::default(), tls);
+        let second = TestNode::start_with(2, listeners.remove(1), &alone, patient(), certificates.of("node-2"));
+        let first = TestNode::start_with(1, listeners.remove(0), &addresses, patient(), tls);
         eventually(dialler_counts, || first.closes("out", dialler_counts) > 0).await;
         eventually(acceptor_counts, || second.closes("in", acceptor_counts) > 0).await;
         first.sender().send(NodeId(2), b"forged".to_vec());
@@ -73,9 +72,9 @@ async fn invalid_certificates_are_refused_and_counted_on_both_sides() {
     // The reverse: a node with TLS dials one without.
     let (mut listeners, addresses) = listeners(2).await;
     let alone = BTreeMap::from([(NodeId(2), addresses[&NodeId(2)].clone())]);
-    let second = TestNode::start(2, listeners.remove(1), &alone, TransportLimits::default());
+    let second = TestNode::start(2, listeners.remove(1), &alone, patient());
     let tls = certificates.of("node-1");
-    let first = TestNode::start_with(1, listeners.remove(0), &addresses, TransportLimits::default(), tls);
+    let first = TestNode::start_with(1, listeners.remove(0), &addresses, patient(), tls);
     eventually("both count it", || first.closes("out", "tls_ended") > 0 && second.closes("in", "unwanted_tls") > 0)
         .await;
 }

@@ -64,13 +64,24 @@ fn a_compacted_journal_stays_small_and_recovers_completely() {
 
 #[test]
 fn compaction_loses_no_needed_entry_if_the_power_fails() {
+    lose_power_at_each_call(2);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn compaction_loses_no_needed_entry_if_the_power_fails_with_more_seeds() {
+    lose_power_at_each_call(8);
+}
+
+/// Each seed is another choice of the unsynced data that survives.
+fn lose_power_at_each_call(seeds: u64) {
     let calls = {
         let disk = FaultyDisk::default();
         run(&disk, 60, false).unwrap();
         disk.calls().len()
     };
     for at in 0..calls {
-        for seed in 0..8 {
+        for seed in 0..seeds {
             let is_behind = seed % 2 == 0;
             let mut coin = TestRng(seed * 10_000 + at as u64);
             let disk = FaultyDisk::default();

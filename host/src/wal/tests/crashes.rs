@@ -34,6 +34,17 @@ fn run(disk: &FaultyDisk, already: u64, until: u64, is_behind: bool) -> u64 {
 
 #[test]
 fn a_power_failure_loses_nothing_durable_and_invents_nothing() {
+    lose_power_at_each_call(2);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn a_power_failure_loses_nothing_durable_and_invents_nothing_with_more_seeds() {
+    lose_power_at_each_call(24);
+}
+
+/// Each seed is another choice of the unsynced data that survives.
+fn lose_power_at_each_call(seeds: u64) {
     let calls = {
         let disk = FaultyDisk::default();
         run(&disk, 0, 60, false);
@@ -41,7 +52,7 @@ fn a_power_failure_loses_nothing_durable_and_invents_nothing() {
     };
     assert!(calls > 80, "the run is long enough to matter: {calls} calls");
     for at in 0..calls {
-        for seed in 0..24 {
+        for seed in 0..seeds {
             let is_behind = seed % 2 == 0;
             let mut coin = TestRng(seed * 10_000 + at as u64);
             let disk = FaultyDisk::default();
@@ -69,8 +80,19 @@ fn a_power_failure_loses_nothing_durable_and_invents_nothing() {
 
 #[test]
 fn a_failed_sync_followed_by_a_power_failure_loses_nothing_durable() {
+    fail_each_sync(4);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn a_failed_sync_followed_by_a_power_failure_loses_nothing_durable_with_more_seeds() {
+    fail_each_sync(20);
+}
+
+/// Each seed is another choice of the unsynced data that survives.
+fn fail_each_sync(seeds: u64) {
     for failing in 0..40 {
-        for seed in 0..20 {
+        for seed in 0..seeds {
             let is_behind = seed % 2 == 0;
             let mut coin = TestRng(seed * 1000 + failing);
             let disk = FaultyDisk::default();

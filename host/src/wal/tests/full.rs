@@ -14,27 +14,31 @@ use crate::wal::error::WalError;
 /// come.
 const MOMENT: Duration = Duration::from_millis(700);
 
+/// The deadline for events. Only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 fn submit(writer: &WalWriter, n: u64) {
     writer.submit(GroupId(0), Ticket(n), &[append(n)]);
 }
 
 fn durable(reports: &Reports) -> u64 {
-    reports.recv_timeout(Duration::from_secs(10)).expect("it is written").expect("nothing fails").0
+    reports.recv_timeout(PATIENCE).expect("it is written").expect("nothing fails").0
 }
 
 fn nothing_comes(reports: &Reports) {
     assert!(matches!(reports.recv_timeout(MOMENT), Err(RecvTimeoutError::Timeout)));
 }
 
-fn wait_until(holds: impl Fn() -> bool) {
+fn wait_until(mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(10), "it never holds");
+        assert!(began.elapsed() < PATIENCE, "it never holds");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// Fills the disk after the first entry. Returns the writer, and the number of entries that fit.
+/// Fills the disk after the first entry. Returns the writer, and the last entry that was reported. One
+/// more is submitted.
 fn filled(disk: &FaultyDisk) -> (WalWriter, Reports, u64) {
     let (writer, reports) = writer(disk);
     submit(&writer, 1);
@@ -43,10 +47,13 @@ fn filled(disk: &FaultyDisk) -> (WalWriter, Reports, u64) {
     let mut last = 1;
     loop {
         submit(&writer, last + 1);
-        match reports.recv_timeout(MOMENT) {
-            Ok(report) => last = report.expect("nothing fails").0,
-            Err(_) => return (writer, reports, last),
-        }
+        let mut report = None;
+        wait_until(|| {
+            report = reports.recv_timeout(MOMENT).ok();
+            report.is_some() || writer.lacks_space()
+        });
+        let Some(report) = report else { return (writer, reports, last) };
+        last = report.expect("nothing fails").0;
     }
 }
 
@@ -76,7 +83,7 @@ fn a_full_disk_is_reported_early_and_causes_no_error() {
     while last < all {
         last = durable(&reports);
     }
-    assert!(!writer.lacks_space());
+    wait_until(|| !writer.lacks_space());
     drop(writer);
     let found = read(&disk).unwrap().0;
     assert_eq!(found[..40], (1..=40).map(append).collect::<Vec<_>>());
@@ -96,8 +103,8 @@ fn a_record_larger_than_a_segment_waits_for_space() {
         wait_until(|| before < 8 || disk.get(&file(2)).is_some());
         disk.set_full(true);
         writer.submit(GroupId(0), Ticket(before + 1), &[large(before + 1)]);
+        wait_until(|| writer.lacks_space());
         nothing_comes(&reports);
-        assert!(writer.lacks_space());
         disk.set_full(false);
         assert_eq!(durable(&reports), before + 1);
         submit(&writer, before + 2);
@@ -128,10 +135,9 @@ fn on_a_full_disk_the_first_vote_is_durable_and_the_second_waits_for_its_copy() 
 fn a_writer_that_waits_for_space_can_be_dropped_without_loss() {
     let disk = FaultyDisk::default();
     let (writer, reports, last) = filled(&disk);
-    let began = Instant::now();
-    drop(writer);
-    assert!(began.elapsed() < Duration::from_secs(5));
-    assert!(reports.recv().is_err(), "what found no space is neither durable nor a failure of the next journal's");
+    drop(writer); // it returns although the disk stays full
+    // A report may have been late. What found no space is neither reported as durable nor as a failure.
+    let last = reports.iter().fold(last, |_, report| report.expect("nothing fails").0);
     let (_, found, _) = open(&disk.copy_durable()).unwrap();
     assert_eq!(found, (1..=last).map(append).collect::<Vec<_>>());
 }

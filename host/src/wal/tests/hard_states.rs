@@ -26,7 +26,7 @@ fn submit(writer: &WalWriter, n: u64, operation: Operation) {
 }
 
 fn durable(reports: &Reports) -> u64 {
-    reports.recv_timeout(Duration::from_secs(10)).expect("it is written").expect("nothing fails").0
+    reports.recv_timeout(Duration::from_secs(60)).expect("it is written").expect("nothing fails").0
 }
 
 fn nothing_comes(reports: &Reports) {
@@ -77,6 +77,17 @@ fn segments_are_released_after_copies_of_earlier_votes_are_durable() {
 
 #[test]
 fn after_a_power_failure_the_copy_has_the_last_or_second_last_reported_vote() {
+    lose_power_at_each_call(4);
+}
+
+#[test]
+#[ignore = "needs more time than a quick run has"]
+fn after_a_power_failure_the_copy_has_the_last_or_second_last_reported_vote_with_more_seeds() {
+    lose_power_at_each_call(24);
+}
+
+/// Each seed is another choice of the unsynced data that survives.
+fn lose_power_at_each_call(seeds: u64) {
     let run = |disk: &FaultyDisk| {
         let mut reported = 0;
         let Ok((mut journal, ..)) = open(disk) else { return reported };
@@ -94,7 +105,7 @@ fn after_a_power_failure_the_copy_has_the_last_or_second_last_reported_vote() {
         disk.calls().len()
     };
     for at in 0..calls {
-        for seed in 0..24 {
+        for seed in 0..seeds {
             let (mut coin, disk) = (TestRng(seed * 1000 + at as u64), FaultyDisk::default());
             disk.lose_power_after(at);
             let reported = run(&disk);
@@ -126,7 +137,7 @@ fn votes_need_no_disk_space() {
         disk.set_full(true);
         submit(&writer, 3, Operation::Append { first: LogIndex(1), count: 1, entries: vec![7; bytes] });
         // The first entries must fit. A later one that gets no report waits for space.
-        let patience = if accepted > 5 { Duration::from_millis(100) } else { Duration::from_secs(10) };
+        let patience = if accepted > 5 { Duration::from_millis(100) } else { Duration::from_secs(60) };
         let Ok(report) = reports.recv_timeout(patience) else { break };
         assert_eq!(report.unwrap(), Ticket(3));
         accepted += 1;

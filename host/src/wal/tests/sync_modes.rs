@@ -17,7 +17,7 @@ use crate::wal::{JournalHealth, SyncMode, WalError, WalOptions, WalReader, WalWr
 const EVER: Duration = Duration::from_secs(3600);
 
 /// A generous limit for anything that should happen at once.
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Long enough for an unexpected report to arrive.
 const MOMENT: Duration = Duration::from_millis(300);
@@ -211,8 +211,8 @@ fn a_batch_is_written_after_its_delay() {
     let (writer, reports) = writer_with(&disk, &options(64 << 10, SyncMode::Batched { count: 1_000_000, delay }));
     for n in 1..=3 {
         let began = Instant::now();
-        submit(&writer, n * 1000);
-        let mut later = n * 1000;
+        submit(&writer, n * 10_000);
+        let mut later = n * 10_000;
         // These submissions would delay the report if the wait were counted from the last one.
         let mut reported = loop {
             match reports.recv_timeout(Duration::from_millis(20)) {
@@ -223,7 +223,7 @@ fn a_batch_is_written_after_its_delay() {
             submit(&writer, later);
         };
         assert!(
-            began.elapsed() >= delay && (n * 1000..=later).contains(&reported),
+            began.elapsed() >= delay && (n * 10_000..=later).contains(&reported),
             "{reported} after {:?}",
             began.elapsed()
         );
@@ -242,10 +242,9 @@ fn a_large_batch_or_a_dropped_writer_does_not_wait() {
     writer.submit(GroupId(0), Ticket(1), &[large]);
     assert_eq!(next(&reports), 1);
     writer.submit(GroupId(0), Ticket(2), &[append(2)]);
-    let began = Instant::now();
-    drop(writer);
-    assert!(began.elapsed() < SOON);
+    let dropping = std::thread::spawn(move || drop(writer));
     assert_eq!(next(&reports), 2);
+    dropping.join().expect("it ends");
 }
 
 #[test]

@@ -38,6 +38,7 @@ fn host() -> Guarded {
 /// error, and the number of bytes that the host had to store.
 fn flood(in_one_call: bool, act: impl Fn(&mut Guarded) -> wasmtime::Result<()>) -> (String, usize) {
     let mut host = host();
+    host.guest_limits.prolong_second();
     let refused = (0..10_000_000).find_map(|_| {
         if !in_one_call {
             host.guest_limits.begin_call();
@@ -78,7 +79,7 @@ fn h73_a_guest_that_exceeds_a_limit_is_ended_with_a_reason() {
 
 #[test]
 fn h73_limits_apply_to_the_core_as_well() {
-    let limits = SandboxLimits { memory: 512 * MIB, ..SandboxLimits::default() };
+    let limits = SandboxLimits { memory: 512 * MIB, ..patient() };
     let mut engine = engine(limits, ClockAndRandom::system());
     engine.start().expect("it starts");
     settle(&mut engine, vec![proposal(9, b"x=1".to_vec())], |driver| driver.applied.len() == 1);

@@ -1,6 +1,5 @@
 //! The content of a file, as the operating system shows it and as it is on the medium.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
@@ -18,8 +17,8 @@ pub(super) struct Inode {
     pub(super) bad_sector: Option<usize>,
     /// Calls of this kind fail for this file.
     pub(super) fails: Option<Call>,
-    /// Sectors that the next sync writes.
-    pub(super) dirty: BTreeSet<usize>,
+    /// Sectors that the next sync writes. The ranges may overlap.
+    pub(super) dirty: Vec<Range<usize>>,
 }
 
 impl Inode {
@@ -30,19 +29,33 @@ impl Inode {
         }
     }
 
-    pub(super) fn write_back(&mut self, sector: usize) {
-        self.durable.resize(self.shown.len(), 0);
-        let range = (sector * SECTOR).min(self.shown.len())..((sector + 1) * SECTOR).min(self.shown.len());
+    pub(super) fn write_back(&mut self, sectors: Range<usize>) {
+        resize(&mut self.durable, self.shown.len());
+        let range = (sectors.start * SECTOR).min(self.shown.len())..(sectors.end * SECTOR).min(self.shown.len());
         self.durable[range.clone()].copy_from_slice(&self.shown[range]);
     }
 
+    /// Asks `keeps` once for each dirty sector, in their order.
     pub(super) fn power_up(&mut self, keeps: &mut impl FnMut() -> bool) {
-        for sector in std::mem::take(&mut self.dirty) {
-            if keeps() {
-                self.write_back(sector);
+        let (mut dirty, mut next) = (std::mem::take(&mut self.dirty), 0);
+        dirty.sort_by_key(|sectors| sectors.start);
+        for sectors in dirty {
+            for sector in sectors.start.max(next)..sectors.end {
+                if keeps() {
+                    self.write_back(sector..sector + 1);
+                }
             }
+            next = next.max(sectors.end);
         }
         self.shown = self.durable.clone();
+    }
+}
+
+/// Like [`Vec::resize`] with zeros, which adds them one by one in an unoptimised build.
+pub(super) fn resize(bytes: &mut Vec<u8>, length: usize) {
+    match length.checked_sub(bytes.len()) {
+        Some(more @ 1..) => bytes.extend_from_slice(&vec![0; more]),
+        _ => bytes.truncate(length),
     }
 }
 

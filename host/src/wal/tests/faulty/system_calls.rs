@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::inode::{Inode, SECTOR, bad_sector};
+use super::inode::{Inode, SECTOR, bad_sector, resize};
 use super::{Call, FaultyDisk, State};
 use crate::wal::disk::{Disk, DiskFile, FileContents};
 use crate::wal::scan;
@@ -123,10 +123,12 @@ impl DiskFile for FaultyFile {
         if inode.fails == Some(Call::Write) {
             return Err(ErrorKind::Other.into());
         }
-        inode.shown.resize(inode.shown.len().max(end), 0);
+        if end > inode.shown.len() {
+            resize(&mut inode.shown, end);
+        }
         inode.shown[start..end].copy_from_slice(bytes);
         inode.bad_sector.take_if(|sector| (start..end).contains(&(*sector * SECTOR)));
-        inode.dirty.extend(start / SECTOR..end.div_ceil(SECTOR));
+        inode.dirty.push(start / SECTOR..end.div_ceil(SECTOR));
         Ok(())
     }
 
@@ -135,8 +137,8 @@ impl DiskFile for FaultyFile {
         let inode = &mut state.inodes[self.inode];
         let (before, bytes) = (inode.shown.len(), usize::try_from(bytes).expect("tests write small files"));
         if before != bytes {
-            inode.shown.resize(bytes, 0);
-            inode.dirty.extend(before.min(bytes) / SECTOR..before.max(bytes).div_ceil(SECTOR));
+            resize(&mut inode.shown, bytes);
+            inode.dirty.push(before.min(bytes) / SECTOR..before.max(bytes).div_ceil(SECTOR));
         }
         Ok(())
     }
@@ -154,8 +156,8 @@ impl DiskFile for FaultyFile {
         if inode.fails == Some(Call::Sync) {
             return Err(ErrorKind::Other.into());
         }
-        for sector in dirty {
-            inode.write_back(sector);
+        for sectors in dirty.into_iter().filter(|sectors| !sectors.is_empty()) {
+            inode.write_back(sectors);
         }
         Ok(())
     }
