@@ -41,9 +41,11 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::resp::tests::count_only_idle_time;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_client_and_admin_ports_are_rejected() {
+        count_only_idle_time();
         for (answer, is_refused) in
             [("+PONG\r\n", true), ("HTTP/1.1 400 Bad Request\r\n", true), ("-ERR this port", false)]
         {

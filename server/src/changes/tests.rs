@@ -32,7 +32,7 @@ async fn next(watcher: &mut Watcher, count: usize) -> Vec<String> {
     let mut came = Vec::new();
     while came.len() < count {
         let changes =
-            timeout(Duration::from_secs(20), watcher.next()).await.expect("a change should have come").unwrap();
+            timeout(Duration::from_secs(60), watcher.next()).await.expect("a change should have come").unwrap();
         came.extend(changes.list.into_iter().map(|change| {
             let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
             format!("{}={}", text(&change.key), change.value.as_ref().map(text).unwrap_or_default())
@@ -82,7 +82,7 @@ async fn a_watcher_resumes_without_loss_or_gets_an_error() {
     assert!(matches!(missed, WatchError::Missed { .. }), "{missed:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_watcher_reads_missed_changes_from_the_state_machine() {
     let node = FakeNode::default();
     let feed = feed(&node);

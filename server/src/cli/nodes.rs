@@ -325,6 +325,7 @@ pub(crate) mod tests {
             clients: None,
             sessions: 0,
             version,
+            git_commit: None,
             cluster,
             engine,
             transfer_to: None,
@@ -392,11 +393,10 @@ pub(crate) mod tests {
             answering(vec![("503 Service Unavailable", stuck)]),
             answering(vec![("200 OK", "<html>".to_owned())]),
             away,
-            silent.local_addr().unwrap().to_string(),
         ];
-        let began = Instant::now();
-        let told: Vec<_> = ask_all(&addresses)
+        let told: Vec<_> = ask_each(&agent(Duration::from_secs(60)), &addresses)
             .into_iter()
+            .chain(ask_all(&[silent.local_addr().unwrap().to_string()]))
             .map(|answer| match answer.outcome {
                 NodeOutcome::Status(status) => status.role.to_string(),
                 NodeOutcome::Failure { error } => error,
@@ -405,7 +405,27 @@ pub(crate) mod tests {
         assert_eq!(told[..2], ["leader", "the node is shutting down"]);
         assert!(told[2].ends_with("Is this the admin port of a node?"), "{}", told[2]);
         assert_eq!(told[3..], ["connection refused: is the node running?", "no answer in time"]);
-        assert!(began.elapsed() < 2 * PATIENCE, "they were asked one after the other");
+    }
+
+    #[test]
+    fn nodes_are_queried_concurrently() {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("loopback has free ports"));
+        let addresses = listeners.each_ref().map(|listener| listener.local_addr().expect("it is bound").to_string());
+        // Neither answers before both have been asked.
+        thread::spawn(move || {
+            for (mut connection, _) in listeners.map(|listener| listener.accept().expect("somebody asks")) {
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    let mut byte = [0];
+                    connection.read_exact(&mut byte).expect("it sends its request");
+                    request.extend(byte);
+                }
+                let body = serde_json::to_string(&status(1, RoleView::Leader)).expect("a status is JSON");
+                let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
+                write!(connection, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("it waits");
+            }
+        });
+        assert_eq!(statuses(&ask_each(&agent(Duration::from_secs(60)), &addresses)).count(), 2);
     }
 
     #[test]

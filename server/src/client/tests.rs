@@ -5,8 +5,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::resp::tests::count_only_idle_time;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server that expects these requests, each given as a line, and sends the given replies. A
 /// connection without a reply is closed after its request.
@@ -137,8 +138,9 @@ async fn a_rejected_write_uses_up_its_sequence_number() {
 
 /// After a timeout, the next write's sequence number tells the cluster that the last one was
 /// abandoned.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_after_a_timeout_abandons_the_last_one() {
+    count_only_idle_time();
     let script = &[OPEN, ("SESSION RESUME 7 1 INCR n", "+OK\r\n"), ("SESSION RESUME 7 2 INCR n", "+OK\r\n:5\r\n")];
     with_server(script, async |mut client: Client| {
         client.patience = Duration::from_millis(50);

@@ -35,7 +35,19 @@ use amaters_cluster::node::{Answers, Consistency};
 
 /// Timeout for expected events: long enough for slow machines, since only a failing test reaches
 /// it.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Advances the paused clock by a millisecond whenever all tasks wait, and gives the sockets as much real time. So
+/// neither slow code nor a busy machine uses up a time limit. A paused clock alone would jump to the next deadline
+/// while bytes are on their way.
+pub(crate) fn count_only_idle_time() {
+    tokio::spawn(async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    });
+}
 
 type MakeError = fn() -> RaftError;
 
@@ -233,7 +245,7 @@ async fn expect(stream: &mut TcpStream, expected: &[u8]) {
     })
     .await;
     came.truncate(length);
-    assert_eq!(came.escape_ascii().to_string(), expected.escape_ascii().to_string());
+    assert!(came == expected, "    came: {}\nexpected: {}", came.escape_ascii(), expected.escape_ascii());
 }
 
 /// Reads until the server closes the connection.

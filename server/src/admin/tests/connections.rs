@@ -73,7 +73,7 @@ async fn it_stops_with_connections_open() {
     let _silent = TcpStream::connect(admin.address).await.unwrap();
     assert_eq!(admin.get("/healthz").await.0, 200);
     admin.stop.send_replace(true);
-    timeout(Duration::from_secs(10), admin.task).await.expect("stops").unwrap().unwrap();
+    timeout(Duration::from_secs(60), admin.task).await.expect("stops").unwrap().unwrap();
     TcpStream::connect(admin.address).await.expect_err("the port is closed");
 }
 
@@ -154,7 +154,7 @@ async fn changes_are_server_sent_events_that_resume_by_id() {
     let expect = async |stream: &mut TcpStream, end: &str| {
         let mut came = String::new();
         while !came.contains(end) {
-            let byte = timeout(Duration::from_secs(20), stream.read_u8()).await.expect("something should come");
+            let byte = timeout(Duration::from_secs(60), stream.read_u8()).await.expect("something should come");
             came.push(char::from(byte.expect("the stream goes on")));
         }
         came

@@ -54,7 +54,7 @@ impl AdminPort {
         stream.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
         let read =
-            timeout(Duration::from_secs(20), stream.read_to_end(&mut answer)).await.expect("the connection ends");
+            timeout(Duration::from_secs(60), stream.read_to_end(&mut answer)).await.expect("the connection ends");
         // Unread bytes turn the server's close into a reset.
         assert!(read.is_ok() || !answer.is_empty(), "{read:?}");
         String::from_utf8(answer).unwrap()
@@ -90,9 +90,9 @@ impl AdminPort {
     }
 
     pub(super) async fn closed(&self, reason: &str) {
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(60);
         while self.closes(reason) == 0 {
-            assert!(Instant::now() < deadline, "not closed within 20 s: {reason}");
+            assert!(Instant::now() < deadline, "not closed within 60 s: {reason}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }

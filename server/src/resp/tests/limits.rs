@@ -37,8 +37,9 @@ async fn protocol_errors_get_a_reply_and_close_the_connection() {
     assert_eq!(server.count("connections", None), 0.0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn endless_lines_and_nesting_end_early() {
+    count_only_idle_time();
     let server = TestServer::start(FakeNode::default(), RespLimits::default()).await;
     for (bytes, error) in [
         (vec![b'x'; 70_000], "too big inline request"),
@@ -104,8 +105,9 @@ async fn a_command_with_too_many_keys_keeps_the_connection_open() {
     expect(&mut client, b"-ERR the command has 131073 arguments, expected at most 131072: split it\r\n").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn idle_connections_and_incomplete_requests_time_out() {
+    count_only_idle_time();
     let short = Duration::from_millis(30);
     let idle =
         TestServer::start(FakeNode::default(), RespLimits { idle_timeout: short, ..RespLimits::default() }).await;
@@ -157,8 +159,9 @@ async fn a_client_that_does_not_read_is_disconnected() {
 }
 
 /// An operator does not wait until a write times out.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_read_can_be_killed() {
+    count_only_idle_time();
     let limits = RespLimits { write_timeout: 10 * PATIENCE, ..RespLimits::default() };
     let server = TestServer::start(FakeNode::default(), limits).await;
     let mut operator = server.connect().await;
@@ -187,7 +190,8 @@ async fn with_little_room(answer_timeout: Duration) -> TestServer {
     server
 }
 
-/// A client that does not read, with more replies than the system's buffers can hold.
+/// A client that does not read, with more replies than the system's buffers can hold. Returns when
+/// the server has been idle for a while, which needs [`count_only_idle_time`].
 async fn greedy(server: &TestServer, command: &[&[u8]]) {
     let (mut client, requests) = (server.connect().await, request(command).repeat(60));
     // In a task of its own, since the server stops reading once it can't send more.
@@ -205,8 +209,9 @@ async fn greedy(server: &TestServer, command: &[&[u8]]) {
     stuck.await.expect("it takes no more");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn h65_clients_that_dont_read_are_disconnected_if_others_wait() {
+    count_only_idle_time();
     let server = with_little_room(PATIENCE).await;
     greedy(&server, &[b"GET", b"long"]).await;
     let mut client = server.connect().await;
@@ -218,8 +223,9 @@ async fn h65_clients_that_dont_read_are_disconnected_if_others_wait() {
     server.expect_close("crowded_out").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn h65_without_memory_for_the_reply_a_command_fails_unapplied() {
+    count_only_idle_time();
     let server = with_little_room(Duration::from_millis(20)).await;
     greedy(&server, &[b"GET", b"long"]).await;
     let mut client = server.connect().await;
@@ -234,8 +240,9 @@ async fn h65_without_memory_for_the_reply_a_command_fails_unapplied() {
     expect(&mut client, b":10000\r\n").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replies_of_the_server_itself_count_towards_the_memory_budget() {
+    count_only_idle_time();
     let server = with_little_room(Duration::from_millis(20)).await;
     let mut command = vec![&b"get"[..]; 9000];
     command[..2].copy_from_slice(&[b"COMMAND", b"INFO"]);
@@ -373,8 +380,9 @@ async fn large_requests_share_a_memory_budget() {
 
 /// A client with continuous requests is never disconnected during a request: the connection ends
 /// with a reply.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn h66_a_stopping_node_completes_received_requests() {
+    count_only_idle_time();
     let server = TestServer::start(FakeNode::default(), RespLimits::default()).await;
     let mut clients = [server.connect().await, server.connect().await];
     for client in &mut clients {
@@ -409,8 +417,9 @@ async fn the_end_of_the_node_ends_its_connections() {
 }
 
 /// Clients send a whole request before they read, and still receive the error for a too long one.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_too_long_request_gets_its_error_reply() {
+    count_only_idle_time();
     let server = TestServer::start(FakeNode::default(), RespLimits::default()).await;
     let mut client = server.connect().await;
     send(&mut client, &request(&[b"SET", b"a", &vec![b'v'; 17 << 20]])).await;

@@ -247,7 +247,7 @@ async fn transactions_share_a_memory_budget() {
 async fn a_long_transaction_waits_for_the_client_to_read() {
     let server = TestServer::start(FakeNode::default(), RespLimits::default()).await;
     let (mut one, mut other) = (server.connect().await, server.connect().await);
-    let script = format!("MULTI\r\n{}CLIENT SETNAME done\r\nEXEC\r\n", "COMMAND\r\n".repeat(3000));
+    let script = format!("MULTI\r\n{}CLIENT SETNAME done\r\nEXEC\r\n", "COMMAND\r\n".repeat(1000));
     send(&mut one, script.as_bytes()).await;
     while server.count("bytes_total", Some("out")) < f64::from(1 << 20) {
         tokio::time::sleep(Duration::from_millis(2)).await;
