@@ -1,6 +1,6 @@
 //! A bank with its own types of commands and results, atomic transfers, and a restart.
 //!
-//! `cargo run --release --package amaters-cluster --example bank`
+//! `cargo run --example bank`
 
 use std::collections::BTreeMap;
 use std::env;

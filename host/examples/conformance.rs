@@ -1,7 +1,7 @@
 //! The program with which the native host takes part in the conformance suite: see
 //! `docs/write-a-host.md`.
 //!
-//! `cargo xtask conformance target/release/examples/conformance`
+//! `cargo xtask conformance target/debug/examples/conformance`
 
 use std::env;
 use std::error::Error;

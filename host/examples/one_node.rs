@@ -1,6 +1,6 @@
 //! A durable node. Run it again, and it continues with its previous state.
 //!
-//! `cargo run --release --package amaters-cluster --example one_node`
+//! `cargo run --example one_node`
 
 use std::env::args;
 

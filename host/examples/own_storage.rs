@@ -1,7 +1,7 @@
 //! A custom journal instead of the built-in one: a single append-only file. It must not report
 //! operations before they are durable, because the node acknowledges writes based on its reports.
 //!
-//! `cargo run --release --package amaters-cluster --example own_storage`
+//! `cargo run --example own_storage`
 
 use std::error::Error;
 use std::fs::{self, File, OpenOptions};

@@ -1,7 +1,7 @@
 //! A cluster in one program: three nodes with files, TCP and encryption. Enter commands such as
 //! `SET motto durable` and `GET motto`, kill the program at any time, and start it again.
 //!
-//! `cargo run --release --package amaters-cluster --example three_nodes`
+//! `cargo run --example three_nodes`
 
 use std::error::Error;
 use std::io::stdin;

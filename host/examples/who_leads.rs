@@ -1,6 +1,6 @@
 //! Watches leader changes: the leader of three nodes stops, and another one takes over.
 //!
-//! `cargo run --release --package amaters-cluster --example who_leads`
+//! `cargo run --example who_leads`
 
 use amaters_cluster::{FailoverEvent, MemoryNetwork, NodeEvent, NodeId, RaftConfig, RaftNode, RaftResult};
 

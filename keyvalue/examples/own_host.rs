@@ -1,8 +1,8 @@
 //! A wasmtime host that serves an HTTP component, and gets replicated `wasi:keyvalue` by one call.
 //!
 //! ```sh
-//! cargo run --release --package ukehi-keyvalue --example own_host -- counter.wasm 127.0.0.1:8000 --data-dir data
-//! cargo run --release --package ukehi-keyvalue --example own_host -- counter.wasm 127.0.0.1:8000 --cluster 127.0.0.1:6391
+//! cargo run --example own_host -- counter.wasm 127.0.0.1:8000 --data-dir data
+//! cargo run --example own_host -- counter.wasm 127.0.0.1:8000 --cluster 127.0.0.1:6391
 //! ```
 
 use std::sync::Arc;

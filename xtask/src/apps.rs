@@ -10,16 +10,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crate::guest::{HOW_TO_SET_UP, Toolchain};
 use crate::{js, package, python, target_dir, workspace};
 
-/// The component through which tests call `wasi:keyvalue`.
-pub(crate) const PROBE: &str = "keyvalue-probe";
-/// The members of the workspace that are components.
-pub(crate) const RUST: [&str; 4] = ["counter", PROBE, "app-hello", "app-probe"];
-
 /// Builds the components that are out of date. One whose tools can't be installed is skipped.
 pub(crate) fn build() -> Result<()> {
-    for package in RUST {
-        rust(package)?;
-    }
+    rust("counter")?;
     shop(&file_of("shop")?)?;
     links(&file_of("links")?)
 }

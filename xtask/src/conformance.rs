@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::test::{TestProgram, build_example, run_tests};
-use crate::{js, python, run, target_dir, workspace};
+use crate::parallel::{TestProgram, run_tests};
+use crate::{js, python, quick_build, run, target_dir, workspace};
 
 /// Hosts with a deliberate fault (`js/test/conformance-faults.mjs`), the case that must find it, and a
 /// pattern of the reason: a host that does not even start fails all cases.
@@ -40,37 +40,24 @@ pub(crate) fn conformance(args: &[OsString]) -> Result<()> {
     if !args.is_empty() {
         return run(suite(&[]).args(args));
     }
-    build_example("conformance")?;
+    quick_build::programs()?;
     js::install_if_possible()?;
-    test_hosts(Part::Parallel)?;
-    test_hosts(Part::Measuring)?;
+    test_hosts()?;
     test_faulty_hosts()
 }
 
-/// A part of the suite's cases.
-#[derive(Clone, Copy)]
-pub(crate) enum Part {
-    Parallel,
-    /// Those that need a quiet machine.
-    Measuring,
-}
-
-/// Runs a part of the suite with all hosts, which were built before.
-pub(crate) fn test_hosts(part: Part) -> Result<()> {
+/// Runs the suite with all hosts, which were built before.
+pub(crate) fn test_hosts() -> Result<()> {
     if !js::is_here("python3") {
         println!("skipped: the conformance suite. It needs Python 3.9 or later");
         return Ok(());
     }
-    let (part, at_once) = match part {
-        Part::Parallel => ("parallel", 3),
-        Part::Measuring => ("measuring", 2),
-    };
     let test = |host: &Host| {
-        let mut command = suite(&["--part", part]);
+        let mut command = suite(&[]);
         command.args(host.skips.iter().flat_map(|skip| ["--skip", skip])).args(&host.program);
-        host.test(format!("{}, {part} cases", host.name), command)
+        host.test(host.name.to_owned(), command)
     };
-    run_tests(hosts()?.iter().map(test).collect(), at_once)
+    run_tests(hosts()?.iter().map(test).collect(), 3)
 }
 
 /// Checks that the suite notices each deliberate fault. This tests the suite, not the hosts, so
@@ -113,7 +100,7 @@ fn hosts() -> Result<Vec<Host>> {
     let (target, workspace) = (target_dir()?, workspace());
     let mut hosts = vec![Host {
         name: "native host",
-        program: vec![target.join("release/examples/conformance")],
+        program: vec![quick_build::path_of("examples/conformance")?],
         folder: workspace.clone(),
         skips: &["copy=this host notices an old copy only when the leader has more from it"],
     }];

@@ -1,14 +1,12 @@
 //! Builds a program with the libraries from a git URL, in an empty project outside of this checkout.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::{self, Command};
 use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
 
-use crate::{apps, package, target_dir, workspace};
+use crate::{apps, package, quick_build, target_dir, workspace};
 
 /// The program of the README, with a type that one of the library's functions takes, and a
 /// wasmtime host as in docs/keyvalue.md.
@@ -53,6 +51,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 "#;
 
+/// The program's own dependency, as in docs/keyvalue.md.
+const WASMTIME: &str = "wasmtime = { version = \"48\", default-features = false }\n";
+
 /// Runs the test, or prints why that is impossible here.
 pub(crate) fn test_if_possible() -> Result<()> {
     match find_commit("git", &workspace()) {
@@ -93,57 +94,36 @@ fn run_program(checkout: &Path, folder: &Path) -> Result<()> {
     ensure!(manifest.contains("ukehi-raft = { git = ") && !manifest.contains("path ="), "the manifest is {manifest}");
 
     fs::write(project.join("src/main.rs"), PROGRAM)?;
-    fs::write(project.join("Cargo.toml"), manifest + &same_features(checkout)?)?;
-    fs::copy(checkout.join("Cargo.lock"), project.join("Cargo.lock"))?; // the same versions
+    fs::write(project.join("Cargo.toml"), manifest + WASMTIME)?;
+    share_build(checkout, &project)?;
     let target = target_dir()?;
-    let mut program = cargo(&project, "run");
-    program.args(["--quiet", "--release", "--target-dir"]).arg(&target).env("PROBE", apps::rust(apps::PROBE)?);
+    let mut build = cargo(&project, "build");
+    build.args(["--quiet", "--workspace", "--bin", "program", "--target-dir"]).arg(&target);
     // The library itself is built for this test alone.
-    for name in ["amaters-cluster", "amaters-cluster-core", "ukehi-keyvalue", "ukehi-kv"] {
-        program.arg("--config").arg(format!("profile.release.package.{name}.opt-level=0"));
+    for name in ["amaters-cluster-core", "ukehi-kv"] {
+        build.arg("--config").arg(format!("profile.dev.package.{name}.opt-level=0"));
     }
-    let output = output_of(program.env("UKEHI_COMPONENT", target.join(package::COMPONENTS[0])))?;
+    output_of(build.env("UKEHI_COMPONENT", target.join(package::COMPONENTS[0])))?;
+    let mut program = Command::new(quick_build::path_of("program")?);
+    let output = output_of(program.current_dir(&project).env("PROBE", apps::rust("keyvalue-probe")?))?;
     ensure!(output == "durable\n", "the program printed {output:?}");
     Ok(())
 }
 
-/// Dependencies and profiles with which cargo reuses what it has built for this workspace: a build
-/// of wasmtime takes minutes. They are those of all members that are tested together.
-fn same_features(checkout: &Path) -> Result<String> {
-    let metadata = output_of(cargo(checkout, "metadata").args(["--no-deps", "--format-version=1"]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
-    let members = metadata["packages"].as_array().context("a workspace has members")?;
-    let is_built_apart = |name: &Value| name == "amaters-cluster-tests" || apps::RUST.iter().any(|app| name == app);
-    let products = members.iter().filter(|member| !is_built_apart(&member["name"]));
-    // By name and major version: the target, whether the default features are on, and the others.
-    let mut crates = BTreeMap::<(&str, String), (Option<&str>, bool, BTreeSet<&str>)>::new();
-    for dependency in products.filter_map(|member| member["dependencies"].as_array()).flatten() {
-        if dependency["source"].is_null() || dependency["kind"] == "build" || dependency["optional"] == true {
-            continue;
-        }
-        let text = |name: &str| dependency[name].as_str();
-        let (name, version) = text("name").zip(text("req")).context("a dependency has a name and a version")?;
-        let digits: Vec<_> = version.trim_start_matches(|it: char| !it.is_ascii_digit()).split('.').collect();
-        let major = if digits[0] == "0" { digits[..2].join(".") } else { digits[0].to_owned() };
-        let entry = crates.entry((name, major)).or_insert((text("target"), false, BTreeSet::new()));
-        entry.0 = entry.0.and(text("target"));
-        entry.1 |= dependency["uses_default_features"] == true;
-        entry.2.extend(dependency["features"].as_array().into_iter().flatten().filter_map(Value::as_str));
+/// Lets cargo reuse what it has built for this checkout, since a build of wasmtime takes minutes. The
+/// project gets the same versions and profiles, and a second package, which asks for the same features
+/// and is not built.
+fn share_build(checkout: &Path, project: &Path) -> Result<()> {
+    fs::copy(checkout.join("Cargo.lock"), project.join("Cargo.lock"))?;
+    let ours = fs::read_to_string(checkout.join("Cargo.toml"))?;
+    let profiles = &ours[ours.find("[profile.dev]").context("the workspace has profiles")?..];
+    let manifest = project.join("Cargo.toml");
+    fs::write(&manifest, fs::read_to_string(&manifest)? + "\n[workspace]\n\n" + profiles)?;
+    output_of(cargo(project, "new").args(["--quiet", "--vcs", "none", "--lib", "features"]))?;
+    for member in ["server", "xtask/features"] {
+        output_of(cargo(&project.join("features"), "add").args(["--quiet", "--path"]).arg(checkout.join(member)))?;
     }
-    let mut lines = String::new();
-    for (number, ((name, version), (target, default, features))) in crates.iter().enumerate() {
-        let features: Vec<_> = features.iter().collect();
-        let table = target.map_or("dependencies".to_owned(), |target| format!("target.'{target}'.dependencies"));
-        // Some crates come in two versions. The program names only this one.
-        let key = if *name == "wasmtime" { (*name).to_owned() } else { format!("d{number}") };
-        lines += &format!(
-            "\n[{table}.{key}]\npackage = {name:?}\nversion = {version:?}\ndefault-features = {default}\n\
-             features = {features:?}\n"
-        );
-    }
-    let workspace = fs::read_to_string(checkout.join("Cargo.toml"))?;
-    let profiles = workspace.find("[profile.release]").context("the workspace has profiles")?;
-    Ok(lines + "\n" + &workspace[profiles..])
+    Ok(())
 }
 
 fn cargo(folder: &Path, command: &str) -> Command {
@@ -154,7 +134,7 @@ fn cargo(folder: &Path, command: &str) -> Command {
 
 /// Runs a command that has to succeed, and returns its output.
 fn output_of(command: &mut Command) -> Result<String> {
-    let output = command.output().context("cargo can't be run")?;
+    let output = command.output().context("a program can't be run")?;
     ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -11,6 +11,9 @@ use crate::{package, setup, target_dir, workspace};
 /// The oldest version of Node.js that the package supports, according to its README.
 const OLDEST_NODE: (u32, u32) = (20, 15);
 
+/// The versions whose programs and data are in `tests/released`.
+const RELEASES: [&str; 2] = ["0.2.0", "0.2.1"];
+
 /// Packs the package, and optionally tests it or measures its speed.
 pub(crate) fn js(test: bool, speed: bool) -> Result<()> {
     let packed = pack(&target_dir()?)?;
@@ -101,9 +104,12 @@ fn install(packed: &Path) -> Result<()> {
     let _ = std::fs::remove_dir_all(&project);
     package::copy_dir(&workspace.join("js/test"), &project)?;
     package::copy_dir(&workspace.join("examples"), &project.join("examples"))?;
-    let (released, copy) = (workspace.join("tests/released/npm"), project.join("released"));
-    package::copy_dir(&released, &copy)?;
-    package::copy_dir(&released.join("data"), &copy.join("data"))?; // copy_dir leaves out folders of this name
+    for version in RELEASES {
+        let released = workspace.join("tests/released").join(version).join("npm");
+        let copy = project.join("released").join(version);
+        package::copy_dir(&released, &copy)?;
+        package::copy_dir(&released.join("data"), &copy.join("data"))?; // copy_dir leaves out folders of this name
+    }
     let packed = packed.to_str().context("a path is text")?;
     npm(&project, &["install", "--no-audit", "--no-fund", "--silent", packed])
 }
@@ -117,7 +123,7 @@ fn try_as_user() -> Result<()> {
     let mut tests = Command::new("node");
     tests.args(["--test", "--test-reporter=spec", "--test-concurrency=2"]).current_dir(project()?);
     // Tests of mixed clusters need the native program, which `cargo xtask test` has built before.
-    let program = target_dir()?.join("release").join("ukehi");
+    let program = crate::quick_build::path_of("ukehi")?;
     if program.is_file() {
         tests.env("UKEHI", program);
     }

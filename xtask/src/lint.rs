@@ -29,7 +29,10 @@ pub(crate) enum Check {
 }
 
 /// Clippy and rustdoc select the same features, so that dependencies are checked once.
-const FEATURES: [&str; 2] = ["--features", "amaters-cluster-host-tests/compare,amaters-cluster-host-tests/sealing"];
+const FEATURES: [&str; 2] = ["--features", "ukehi-bench/compare"];
+
+/// The members of the workspace that are built as components only.
+const GUESTS: [&str; 4] = ["app-hello", "app-probe", "counter", "keyvalue-probe"];
 
 const SHELL_SCRIPTS: [&str; 4] =
     [".ci/run", "server/package/debian/postinst", "server/package/debian/postrm", "server/package/debian/prerm"];
@@ -59,13 +62,12 @@ pub(crate) fn lint(selected: &[Check], fix: bool) -> Result<()> {
 
 fn rust(fix: bool) -> Result<()> {
     let deny_warnings = ["--", "-D", "warnings"];
-    // Their bindings would change the features of dependencies that the tests share.
-    let components = |flag| apps::RUST.into_iter().flat_map(move |package| [flag, package]);
+    let guests = |flag| GUESTS.into_iter().flat_map(move |package| [flag, package]);
     all([
         cargo("fmt").arg("--all").args((!fix).then_some("--check")),
         cargo("clippy")
-            .args(["--release", "--workspace", "--all-targets"])
-            .args(components("--exclude"))
+            .args(["--workspace", "--all-targets"])
+            .args(guests("--exclude"))
             .args(FEATURES)
             .args(deny_warnings),
         // The component's exports, which no other target compiles natively, the core without the
@@ -74,11 +76,11 @@ fn rust(fix: bool) -> Result<()> {
             .args(["--profile", "component", "--target-dir"])
             .arg(target_dir()?.join("guest"))
             .args(["--package", "amaters-cluster-core", "--features", "amaters-cluster-core/component"])
-            .args(components("--package"))
+            .args(guests("--package"))
             .args(deny_warnings),
         cargo("doc")
-            .args(["--release", "--workspace", "--no-deps", "--document-private-items"])
-            .args(components("--exclude"))
+            .args(["--workspace", "--no-deps", "--document-private-items"])
+            .args(guests("--exclude"))
             .args(FEATURES)
             .env("RUSTDOCFLAGS", "-D warnings"),
     ])

@@ -20,8 +20,10 @@ mod guest;
 mod js;
 mod lint;
 mod package;
+mod parallel;
 mod play;
 mod python;
+mod quick_build;
 mod server;
 mod setup;
 mod steps;
@@ -36,9 +38,6 @@ enum Task {
     /// Builds the components in the target folder: the node as ukehi-raft.wasm, the key-value map as
     /// ukehi-kv.wasm
     Component,
-    /// Builds the node's component as the version before this one, for tests of upgrades
-    #[command(hide = true)]
-    EarlierComponent,
     /// Makes a component of a module
     #[command(hide = true)]
     Encode { module: PathBuf, component: PathBuf },
@@ -99,9 +98,11 @@ enum Task {
     /// Installs the Debian package in containers, and runs the commands of the operators' pages
     /// there. Needs root, systemd-nspawn and mmdebstrap
     Container,
-    /// Runs all tests. Arguments are passed to `cargo test`, and exclude the tests in JavaScript and
-    /// Python
-    Test(PassedOn),
+    /// Runs the tests that need only Rust, or all tests
+    Test(test::TestOptions),
+    /// Counts the instructions and allocations of a write, and compares them with their bounds. Needs
+    /// valgrind
+    Cost,
     /// Simulates clusters, one for each seed. Arguments are passed to the simulator: `--seeds N
     /// --from S`, and others that `--help` lists
     Sim(PassedOn),
@@ -163,7 +164,6 @@ fn run_task(task: Task) -> Result<()> {
     match task {
         Task::Setup => Ok(()),
         Task::Component => package::component(),
-        Task::EarlierComponent => package::earlier_component(),
         Task::Encode { module, component } => package::encode(&module, &component),
         Task::Apps => apps::build(),
         Task::Package { test } => {
@@ -174,58 +174,50 @@ fn run_task(task: Task) -> Result<()> {
         Task::Python { test } => python::python(test),
         Task::Dist { server, profile } => dist::dist(server, &profile),
         Task::Play { check } => play::play(check),
-        Task::Demo(PassedOn { args }) => {
-            // Apps and witnesses take minutes to compile.
-            run(cargo("run")
-                .args(["--release", "--package", "ukehi", "--no-default-features", "--", "demo"])
-                .args(args))
-        }
+        Task::Demo(PassedOn { args }) => run(Command::new(quick_build::for_demo()?).arg("demo").args(args)),
         Task::Lint { checks, fix } => lint::lint(&checks, fix),
-        Task::Container => test::test_package(),
-        Task::Test(PassedOn { args }) => test::test(&args),
-        Task::Sim(PassedOn { args }) => run_program("amaters-cluster-tests", "sim", args),
-        Task::Model(PassedOn { args }) => run_program("amaters-cluster-tests", "model", args),
+        Task::Container => quick_build::programs().and_then(|()| container::test()),
+        Task::Test(options) => test::test(&options),
+        Task::Cost => test::cost(),
+        Task::Sim(PassedOn { args }) => run_search("sim", &args),
+        Task::Model(PassedOn { args }) => run_search("model", &args),
         Task::Fuzz { target, minutes } => fuzz::fuzz(target, minutes),
-        Task::Bench(PassedOn { args }) if args.first().is_some_and(|first| first == "--sealing") => {
-            bench_sealing(&args[1..])
-        }
-        Task::Bench(PassedOn { args }) if args.first().is_some_and(|first| first == "--apps") => {
-            apps::build()?;
-            run(cargo("build").args(["--release", "--package", "ukehi"]))?;
-            run_program("amaters-cluster-host-tests", "bench_apps", args.into_iter().skip(1))
-        }
         Task::Conformance(PassedOn { args }) => conformance::conformance(&args),
-        Task::Soak(PassedOn { args }) => {
-            run(cargo("build").args(["--release", "--package", "ukehi"]))?;
-            run_program("amaters-cluster-host-tests", "soak", args)
-        }
-        Task::Compat(PassedOn { args }) => {
-            run(cargo("build").args(["--release", "--package", "ukehi"]))?;
-            run_program("amaters-cluster-host-tests", "compat", args)
-        }
-        Task::Bench(PassedOn { args }) => {
-            run(cargo("build").args(["--release", "--package", "ukehi"]))?;
-            let compare =
-                ["--package", "amaters-cluster-host-tests", "--features", "compare", "--bin", "compare", "--"];
-            run(cargo("run").arg("--release").args(compare).args(args))
-        }
+        Task::Soak(PassedOn { args }) => run_benchmark("soak", &args),
+        Task::Compat(PassedOn { args }) => run_benchmark("compat", &args),
+        Task::Bench(PassedOn { args }) => match args.split_first() {
+            Some((first, rest)) if first == "--sealing" => bench_sealing(rest),
+            Some((first, rest)) if first == "--apps" => run_benchmark("bench_apps", rest),
+            _ => run_benchmark("compare", &args),
+        },
     }
 }
 
 /// Compiles the benchmark for WebAssembly in the same way as the component.
 fn bench_sealing(args: &[OsString]) -> Result<()> {
     let toolchain = guest::Toolchain::find().context(guest::HOW_TO_SET_UP)?;
-    let target_dir = target_dir()?;
     let guest = toolchain
-        .compile_example(&workspace(), &target_dir.join("guest"), "sealing_speed")
+        .compile_example(&workspace(), &target_dir()?.join("guest"), "sealing_speed")
         .map_err(anyhow::Error::msg)?;
-    let sealing =
-        ["--package", "amaters-cluster-host-tests", "--features", "sealing", "--bin", "sealing", "--", "--guest"];
-    run(cargo("run").arg("--release").args(sealing).arg(guest).args(args))
+    run(Command::new(build_benchmark("sealing")?).arg("--guest").arg(guest).args(args))
 }
 
-fn run_program(package: &str, program: &str, args: impl IntoIterator<Item = OsString>) -> Result<()> {
-    run(cargo("run").args(["--release", "--package", package, "--bin", program, "--"]).args(args))
+fn run_benchmark(program: &str, args: &[OsString]) -> Result<()> {
+    run(Command::new(build_benchmark(program)?).args(args))
+}
+
+/// Builds a program of `tests/bench`, and returns its path. It is built together with `ukehi`, so that
+/// their dependencies are built once.
+fn build_benchmark(program: &str) -> Result<PathBuf> {
+    let mut build = cargo("build");
+    build.args(["--release", "--package", "ukehi", "--package", "ukehi-bench", "--features", "ukehi-bench/compare"]);
+    run(build.args(["--bin", "ukehi", "--bin", program]))?;
+    Ok(target_dir()?.join("release").join(program))
+}
+
+/// Runs a program of `tests/sim`. Long searches are worth an optimised build.
+fn run_search(program: &str, args: &[OsString]) -> Result<()> {
+    run(cargo("run").args(["--release", "--package", "ukehi-sim", "--bin", program, "--"]).args(args))
 }
 
 /// Cargo for this workspace. It runs in the current folder, so that relative paths in arguments

@@ -33,17 +33,6 @@ pub(crate) fn component() -> Result<()> {
     [core, kv].iter().zip(COMPONENTS).try_for_each(|(module, name)| encode(module, &target_dir.join(name)))
 }
 
-/// Builds the component of the node with the feature level of the previous version, for tests of
-/// upgrades.
-#[cfg(feature = "encoder")]
-pub(crate) fn earlier_component() -> Result<()> {
-    use crate::guest::{HOW_TO_SET_UP, Toolchain};
-
-    let (toolchain, target_dir) = (Toolchain::find().context(HOW_TO_SET_UP)?, target_dir()?);
-    let core = toolchain.compile_earlier_core(&workspace(), &target_dir.join("guest"));
-    encode(&core.map_err(anyhow::Error::msg)?, &target_dir.join("ukehi-earlier.wasm"))
-}
-
 /// Makes a component of a module.
 #[cfg(feature = "encoder")]
 pub(crate) fn encode(module: &Path, file: &Path) -> Result<()> {
@@ -58,12 +47,6 @@ pub(crate) fn encode(module: &Path, file: &Path) -> Result<()> {
 #[cfg(not(feature = "encoder"))]
 pub(crate) fn component() -> Result<()> {
     with_encoder(&["component".as_ref()])
-}
-
-/// As [`component`].
-#[cfg(not(feature = "encoder"))]
-pub(crate) fn earlier_component() -> Result<()> {
-    with_encoder(&["earlier-component".as_ref()])
 }
 
 /// As [`component`].
@@ -90,7 +73,7 @@ pub(crate) fn package() -> Result<()> {
     for file in ["Cargo.toml", "Cargo.lock", "README.md"] {
         fs::copy(workspace.join(file), copy.join(file))?;
     }
-    for manifest in FOLDERS.map(|folder| format!("{folder}/Cargo.toml")).into_iter().chain(["Cargo.toml".to_owned()]) {
+    for manifest in ["Cargo.toml", "host/Cargo.toml"] {
         let file = copy.join(manifest);
         fs::write(&file, published_manifest(&fs::read_to_string(&file)?))?;
     }
@@ -107,23 +90,18 @@ pub(crate) fn package() -> Result<()> {
     Ok(fs::remove_dir_all(&copy)?)
 }
 
-/// The manifest of a published package or of their workspace, made from that in the repository.
+/// The manifest of the published host or of the workspace, made from that in the repository.
 fn published_manifest(manifest: &str) -> String {
-    let members = format!("members = {FOLDERS:?}");
-    let mut lines = Vec::new();
-    for line in manifest.lines() {
-        lines.push(match line {
-            _ if line.starts_with("members = ") => members.clone(),
-            _ if line.starts_with("exclude = ") => String::new(),
-            // Tests that need it are not in the packages.
-            _ if line.starts_with("amaters-cluster-host-tests = ") => String::new(),
-            "name = \"amaters-cluster\"" => format!("name = \"{PUBLISHED_HOST}\""),
-            _ => {
-                line.replace("amaters-cluster = { ", &format!("amaters-cluster = {{ package = \"{PUBLISHED_HOST}\", "))
-            }
-        });
-    }
-    lines.join("\n") + "\n"
+    let members = manifest.find("[workspace.package]").map(|end| &manifest[..end]);
+    let manifest = match members {
+        Some(members) => {
+            manifest.replace(members, &format!("[workspace]\nresolver = \"3\"\nmembers = {FOLDERS:?}\n\n"))
+        }
+        None => manifest.to_owned(),
+    };
+    manifest
+        .replace("name = \"amaters-cluster\"", &format!("name = \"{PUBLISHED_HOST}\""))
+        .replace("amaters-cluster = { ", &format!("amaters-cluster = {{ package = \"{PUBLISHED_HOST}\", "))
 }
 
 /// Generated files in the folders of examples.

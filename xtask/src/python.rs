@@ -6,8 +6,8 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::test::{TestProgram, run_tests};
-use crate::{js, package, run, target_dir, workspace};
+use crate::parallel::{TestProgram, run_tests};
+use crate::{js, package, quick_build, run, target_dir, workspace};
 
 /// The number of test files that run in parallel. Most of them wait for timers and other processes.
 const AT_ONCE: usize = 3;
@@ -70,14 +70,14 @@ fn test_in(folder: &Path, wheel: &Path) -> Result<()> {
     run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
     run(pip(&environment, "install").arg(wheel).arg("-r").arg(tests.join("requirements.txt")))?;
 
+    let native = quick_build::path_of("ukehi")?;
     let program = |file: &str| {
         let mut command = Command::new(environment.join("bin/python"));
         command.args(["-B", "run.py", file]).current_dir(&tests);
         command.env("CHECKOUT", &workspace).env("COMPONENT", target.join(package::COMPONENTS[0]));
         // Tests of mixed clusters need the native program, which `cargo xtask test` has built before.
-        let native = target.join("release/ukehi");
         if native.is_file() {
-            command.env("UKEHI", native);
+            command.env("UKEHI", &native);
         }
         TestProgram { name: format!("Python: {file}"), command }
     };

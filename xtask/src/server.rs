@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::package::copy_dir;
-use crate::{cargo, run, target_dir, workspace};
+use crate::{cargo, quick_build, run, target_dir, workspace};
 
 /// Files of the archive that are copied from the workspace.
 const FILES: [(&str, &str); 4] =
@@ -51,9 +51,9 @@ pub(crate) fn pack(folder: &Path, profile: &str) -> Result<()> {
 
 /// Packs the program as the tests have built it, without compressing the Debian package.
 pub(crate) fn pack_tested(folder: &Path) -> Result<()> {
-    let (release, made) = (target_dir()?.join("release"), target_dir()?.join("made"));
-    run(Command::new(release.join("examples/package")).arg(&made))?;
-    pack_built(folder, &release.join("ukehi"), &made, "none")
+    let made = target_dir()?.join("made");
+    run(Command::new(quick_build::path_of("examples/package")?).arg(&made))?;
+    pack_built(folder, &quick_build::path_of("ukehi")?, &made, "none")
 }
 
 /// Packs a program together with its generated manual pages and completions. The Debian package is

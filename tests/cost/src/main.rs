@@ -1,7 +1,8 @@
 //! Loads whose instructions `tests/cost.rs` counts. To see where they go:
 //!
 //! ```sh
-//! valgrind --tool=callgrind target/release/cost core-batches 3000
+//! cargo xtask cost
+//! valgrind --tool=callgrind target/debug/cost core-batches 3000
 //! callgrind_annotate callgrind.out.*
 //! ```
 

@@ -32,6 +32,7 @@ static SCALE: LazyLock<Option<f64>> =
 const OF_MANY_CLIENTS: Cost = Cost { instructions: 19_960.0, allocations: 8.3 };
 
 /// The same in the sandbox, without encryption. The allocations are those of the host.
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 const IN_SANDBOX: Cost = Cost { instructions: 32_430.0, allocations: 5.9 };
 
 /// A write of a single client, for which the nodes wake up eleven times.
@@ -41,17 +42,20 @@ const OF_ONE_CLIENT: Cost = Cost { instructions: 105_840.0, allocations: 75.7 };
 const OF_MAP: Cost = Cost { instructions: 5038.0, allocations: 4.1 };
 
 #[test]
+#[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
 fn writes_of_many_clients_cost_the_core_little() {
     check("core-batches", 4096, OF_MANY_CLIENTS);
 }
 
 #[test]
+#[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
 fn writes_of_a_single_client_cost_the_core_little() {
     check("core-single", 512, OF_ONE_CLIENT);
 }
 
 #[test]
-#[cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), ignore = "wasmtime compiles other code here")]
+#[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))] // elsewhere, wasmtime compiles other code
 fn writes_cost_the_sandbox_little() {
     // Compiles the component, which would take minutes in valgrind.
     let compiled = Command::new(env!("CARGO_BIN_EXE_cost")).args(["sandbox-batches", "0"]).status();
@@ -60,12 +64,14 @@ fn writes_cost_the_sandbox_little() {
 }
 
 #[test]
+#[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
 fn writes_cost_the_key_value_map_little() {
     check("map", 4096, OF_MAP);
 }
 
 /// Each message is decoded three times instead of once.
 #[test]
+#[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
 fn a_slower_core_is_noticed() {
     let Some((slow, scale)) = measure("core-batches-decoded-again", 4096).zip(*SCALE) else { return };
     assert!(excess(slow, OF_MANY_CLIENTS, scale).is_some(), "{slow:?} passes as {OF_MANY_CLIENTS:?}");

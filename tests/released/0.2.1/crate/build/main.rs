@@ -33,12 +33,19 @@ fn describe_text(name: &str, text: &str) {
     write(name, shapes::shapes(&wit));
 }
 
+/// The path that the manifest gives for a dependency. If a package moves, only the manifest changes.
+fn folder_of(package: &str) -> &'static str {
+    let (_, rest) =
+        include_str!("../Cargo.toml").split_once(&format!("\n{package} = {{ path = \"")).expect("it is there");
+    rest.split('"').next().expect("the path ends")
+}
+
 fn main() {
     describe("released-contract", "../wit");
-    describe("present-contract", "../../../../wit");
+    describe("present-contract", &format!("{}/../wit", folder_of("amaters-cluster-core")));
     for draft in ["draft", "draft2"] {
         describe(&format!("released-{draft}"), &format!("wit/deps/keyvalue-{draft}.wit"));
-        describe(&format!("present-{draft}"), &format!("../../../../keyvalue/wit/{draft}"));
+        describe(&format!("present-{draft}"), &format!("{}/wit/{draft}", folder_of("ukehi-keyvalue")));
     }
     describe_text("example", examples::TEXT);
     for (number, (old, new, _)) in examples::CHANGES.iter().enumerate() {
