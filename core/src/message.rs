@@ -59,7 +59,7 @@ pub enum Message {
 }
 
 /// The earlier name of [`LeasePromise`].
-#[deprecated(since = "0.3.0", note = "renamed to `LeasePromise`")]
+#[deprecated(since = "0.2.1", note = "renamed to `LeasePromise`")]
 pub type Promise = LeasePromise;
 
 /// The number of a peer's incarnation within a leader's term. A peer gets a new one when it is

@@ -35,14 +35,14 @@ pub use wasm::WasmEngine;
 pub use wasmtime; // an embedding program's engine must have this version
 
 /// The former name of [`ClockAndRandom`].
-#[deprecated(since = "0.3.0", note = "renamed to `ClockAndRandom`")]
+#[deprecated(since = "0.2.1", note = "renamed to `ClockAndRandom`")]
 pub type Ambient = ClockAndRandom;
 
 /// The former name of [`precompile`].
 ///
 /// # Errors
 /// As [`precompile`].
-#[deprecated(since = "0.3.0", note = "renamed to `precompile`")]
+#[deprecated(since = "0.2.1", note = "renamed to `precompile`")]
 pub fn compile_ahead(component: &[u8]) -> Result<Vec<u8>, EngineError> {
     precompile(component)
 }

@@ -49,7 +49,7 @@ pub use read_only::ReadOnlySnapshots;
 pub use receiver::{ReceiveError, SnapshotReceiver};
 
 /// The former name of [`ReadOnlySnapshots`].
-#[deprecated(since = "0.3.0", note = "renamed to `ReadOnlySnapshots`")]
+#[deprecated(since = "0.2.1", note = "renamed to `ReadOnlySnapshots`")]
 pub type ShownSnapshots = ReadOnlySnapshots;
 
 /// Stores a node's snapshots. The node's thread calls it, so [`SnapshotStore::submit`] must not

@@ -61,7 +61,7 @@ use config::TlsConfigs;
 use identity::CertificateNames;
 
 /// The former name of [`CertificateRejection`].
-#[deprecated(since = "0.3.0", note = "renamed to `CertificateRejection`")]
+#[deprecated(since = "0.2.1", note = "renamed to `CertificateRejection`")]
 pub type Distrust = CertificateRejection;
 
 /// A certificate that expires within this time causes a warning.

@@ -71,7 +71,7 @@ impl ConnectionSlot {
     }
 
     /// The former name of [`evicted`](Self::evicted).
-    #[deprecated(since = "0.3.0", note = "renamed to `evicted`")]
+    #[deprecated(since = "0.2.1", note = "renamed to `evicted`")]
     pub async fn crowded_out(&mut self) {
         self.evicted().await;
     }

@@ -70,11 +70,11 @@ use handshake::ConnectionPurpose;
 use peers::Peers;
 
 /// The former name of [`ConnectionLimit`].
-#[deprecated(since = "0.3.0", note = "renamed to `ConnectionLimit`")]
+#[deprecated(since = "0.2.1", note = "renamed to `ConnectionLimit`")]
 pub type Crowd = ConnectionLimit;
 
 /// The former name of [`ConnectionSlot`].
-#[deprecated(since = "0.3.0", note = "renamed to `ConnectionSlot`")]
+#[deprecated(since = "0.2.1", note = "renamed to `ConnectionSlot`")]
 pub type Place = ConnectionSlot;
 
 /// The node's identity and its peers.

@@ -248,7 +248,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::bootstrap_from_log`].
-    #[deprecated(since = "0.3.0", note = "renamed to `bootstrap_from_log`")]
+    #[deprecated(since = "0.2.1", note = "renamed to `bootstrap_from_log`")]
     pub fn found_from_log(&mut self) -> Result<ClusterId, JournalError> {
         self.bootstrap_from_log()
     }

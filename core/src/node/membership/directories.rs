@@ -56,7 +56,7 @@ impl Node {
     }
 
     /// The earlier name of [`Node::adopt_directory`].
-    #[deprecated(since = "0.3.0", note = "renamed to `adopt_directory`")]
+    #[deprecated(since = "0.2.1", note = "renamed to `adopt_directory`")]
     pub fn speak_as(&mut self, directory: DirectoryId) {
         self.adopt_directory(directory);
     }

@@ -177,7 +177,7 @@ fn table(answers: &[NodeAnswer]) -> Table {
     table
 }
 
-/// The versions that a node has, each with its fingerprint, which nodes before 0.3 don't tell.
+/// The versions that a node has, each with its fingerprint, which nodes of 0.2.0 don't tell.
 fn held(view: &EncryptionView) -> String {
     let named = |version| match view.fingerprints.get(version) {
         Some(fingerprint) => format!("{version}: {fingerprint}"),
