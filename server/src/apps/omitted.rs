@@ -11,7 +11,7 @@ use crate::cli::Advice;
 use crate::cli::options::StartOptions;
 
 const PROBLEM: &str = "this program was built without apps";
-const ADVICE: &str = "build it with its default features: `cargo build --release`";
+const ADVICE: &str = "build it with its default features: `cargo build`";
 
 /// Fails, since this program can neither serve nor deploy apps.
 pub(crate) fn check_built() -> Result<()> {

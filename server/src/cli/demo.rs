@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use amaters_cluster::engine::{COMPONENT, Sandbox, SandboxLimits};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -52,6 +53,13 @@ pub(super) struct DemoOptions {
     clients: u32,
 }
 
+/// The build that the figures are from.
+const BUILD: &str = if cfg!(debug_assertions) {
+    "quick, and several times slower than a release build: `cargo run --release -- demo`"
+} else {
+    "release"
+};
+
 /// Exit code after Ctrl-C, as in shells.
 const INTERRUPTED: u8 = 130;
 
@@ -80,6 +88,7 @@ pub(super) fn command(options: &DemoOptions) -> anyhow::Result<ExitCode> {
             if options.membership { (membership::NODES, 1) } else { (options.nodes, options.nodes) };
         let cluster = DemoCluster::new(&home.path, nodes, initial_members)?;
         let story = async {
+            compile_component().await?;
             if options.membership {
                 membership::tell(&cluster, options, &code).await
             } else {
@@ -109,6 +118,7 @@ async fn tell(cluster: &DemoCluster, options: &DemoOptions, code: &Cell<ExitCode
     let (rate, latencies) = writes.figures();
     let ms = |quantile| Duration::from_micros(latencies.value_at_quantile(quantile)).as_secs_f64() * 1e3;
     println!();
+    println!("build         {BUILD}");
     println!("throughput    {rate:.0} durable writes/s from {} clients, the fail-over included", options.clients);
     println!("latency       p50 {:.1} ms, p99 {:.1} ms", ms(0.5), ms(0.99));
     println!("fail-over     {:.0} ms from kill -9 to the next acknowledged write", fail_over.as_secs_f64() * 1e3);
@@ -131,6 +141,19 @@ async fn conclude(
     if options.hold {
         hold(cluster).await?;
     }
+    Ok(())
+}
+
+/// Fills wasmtime's cache, so that the nodes need not each compile the component.
+async fn compile_component() -> anyhow::Result<()> {
+    let bar = spinner("compiling the consensus component, unless an earlier run has");
+    let begun = Instant::now();
+    // Unlike a blocking task of the runtime, a thread does not delay the end after Ctrl-C.
+    let (sender, compiled) = tokio::sync::oneshot::channel();
+    std::thread::spawn(|| sender.send(Sandbox::new(COMPONENT, SandboxLimits::default())));
+    compiled.await??;
+    bar.finish_and_clear();
+    println!("✓ loaded the consensus component in {:.1} s", begun.elapsed().as_secs_f64());
     Ok(())
 }
 

@@ -20,7 +20,7 @@ fn the_witness_comes_from_any_source_and_is_shown_without_secrets() {
 
 #[test]
 fn wrong_options_for_the_witness_are_explained() {
-    let of_url = if cfg!(feature = "witness") { "expected s3://BUCKET/NAME" } else { "`cargo build --release`" };
+    let of_url = if cfg!(feature = "witness") { "expected s3://BUCKET/NAME" } else { "`cargo build`" };
     for (flags, reason) in [
         ("--witness ftp://user:secret@host/pair", of_url),
         ("--witness-delay 2s", "expected it only together with --witness"),
