@@ -13,5 +13,6 @@ pub mod cli;
 pub mod client;
 pub mod resp;
 mod socket;
+mod version;
 
 pub use socket::Port;

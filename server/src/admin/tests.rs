@@ -197,6 +197,7 @@ async fn status_has_the_fields_that_scripts_rely_on() {
     expected["unnamed_peers"] = serde_json::json!(["1=host1:7101", "2=host2:7101", "3=host3:7101"]);
     expected["memory_limit"] = (2_u64 << 30).into();
     expected["memory_needed"] = (64 << 20).into();
+    expected["git_commit"] = crate::version::COMMIT.into();
     expected["witness"] = serde_json::Value::Null;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap(), expected);
     let view: StatusView = serde_json::from_str(&body).unwrap();

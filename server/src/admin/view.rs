@@ -122,6 +122,9 @@ pub struct StatusView {
     pub sessions: u64,
     /// The version of the program.
     pub version: String,
+    /// The git commit that the program was built from; null if that is unknown, and before version 0.2.2.
+    #[serde(default)]
+    pub git_commit: Option<String>,
     /// The cluster's name.
     pub cluster: String,
     /// The cluster's random id; zeros before it is bootstrapped.
@@ -290,6 +293,7 @@ impl StatusView {
             memory_needed: memory_for(status),
             sessions: status.sessions.try_into().unwrap_or(u64::MAX),
             version: info.version.clone(),
+            git_commit: crate::version::COMMIT.map(str::to_owned),
             cluster: info.cluster.clone(),
             cluster_id: status.cluster.to_string(),
             engine: info.engine.clone(),

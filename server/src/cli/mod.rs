@@ -67,7 +67,7 @@ pub fn command_line() -> clap::Command {
 
 /// A Raft node with sandboxed consensus and a Redis-compatible server
 #[derive(Debug, Parser)]
-#[command(name = "ukehi", version, arg_required_else_help = true)]
+#[command(name = "ukehi", version = crate::version::with_commit(), arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -75,6 +75,7 @@ fn collect(admin: &[String]) -> Result<Value> {
     Ok(json!({
         "made_at": humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         "version": env!("CARGO_PKG_VERSION"),
+        "git_commit": crate::version::COMMIT,
         "system": operating_system(),
         "nodes": nodes,
     }))

@@ -6,7 +6,8 @@ use super::sources::{SettingSources, flags, variable_of};
 use super::{StartArgs, UsageError};
 
 /// Variables for building and testing this project, which may be set while tests start nodes.
-const OF_BUILDS: [&str; 4] = ["UKEHI_COMPILED", "UKEHI_COMPONENT", "UKEHI_SKIP_COMPONENT", TEST_COMPONENT];
+const OF_BUILDS: [&str; 5] =
+    ["UKEHI_COMMIT", "UKEHI_COMPILED", "UKEHI_COMPONENT", "UKEHI_SKIP_COMPONENT", TEST_COMPONENT];
 
 /// Names the component that a node runs instead of its own, in tests of upgrades.
 pub(in crate::cli) const TEST_COMPONENT: &str = "UKEHI_TEST_COMPONENT";
