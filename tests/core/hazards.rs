@@ -60,7 +60,7 @@ const ROWS: &[&str] = &[
     "h62_a_second_node_on_a_directory_is_refused",
     "h63_a_failing_state_machine_ends_the_node_and_all_callers_learn_why",
     "h64_any_rejected_command_aborts_the_transaction",
-    "h65_unread_large_answers_do_not_delay_others",
+    "h65_unread_large_answers_do_not_hold_up_others",
     "h66_clients_do_not_notice_a_rolling_restart",
     "h67_every_write_has_a_number_and_repetitions_are_applied_once",
     "h68_a_token_that_was_never_issued_is_rejected",

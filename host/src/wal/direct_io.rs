@@ -159,7 +159,7 @@ mod tests {
 
         #[test]
         fn direct_writes_give_the_same_file(writes in writes()) {
-            let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR").to_owned() + "/../target").expect("a directory");
+            let dir = tempfile::tempdir_in(env!("OUT_DIR")).expect("a directory");
             write_all(&dir.path().join("file"), &writes, false);
         }
     }

@@ -1,8 +1,6 @@
 //! A node with its disk, and its reactions to events.
 
 use std::collections::VecDeque;
-use std::fmt::Write as _;
-use std::hash::{DefaultHasher, Hasher as _};
 
 use amaters_cluster_core::message::Envelope;
 use amaters_cluster_core::wire::HardStateRecord;
@@ -132,13 +130,7 @@ impl ModelNode {
 
     /// Identifies the state by a hash of its debug output, which contains everything.
     pub(super) fn fingerprint(&self) -> u128 {
-        let half = |salt: u8| {
-            let mut hasher = HashWriter(DefaultHasher::new());
-            hasher.0.write_u8(salt);
-            let _ = write!(hasher, "{self:?}"); // writing to a hash never fails
-            u128::from(hasher.0.finish())
-        };
-        half(0) << 64 | half(1)
+        xxhash_rust::xxh3::xxh3_128(format!("{self:?}").as_bytes())
     }
 
     pub(super) fn view(&self) -> NodeView {
@@ -318,15 +310,5 @@ impl DurableJournal {
         let follows = last == self.base || self.entries.iter().any(|entry| entry.id == last);
         let behind = self.entries.iter().filter(move |entry| follows && entry.id.index > last.index);
         snapshot.iter().chain(behind)
-    }
-}
-
-/// Hashes the text that is written to it.
-struct HashWriter(DefaultHasher);
-
-impl std::fmt::Write for HashWriter {
-    fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        self.0.write(text.as_bytes());
-        Ok(())
     }
 }
