@@ -13,13 +13,18 @@ use ukehi_harness::process::wait_until;
 use clients::{Client, Outcome};
 use cluster::Cluster;
 
-/// One cluster serves all three, because each large component takes many seconds to compile.
 #[test]
-fn the_examples_run_unchanged_while_leaders_are_killed() {
-    let mut cluster = Cluster::start(&["counter", "shop", "links"]);
-    if cluster.serves("counter") {
-        counter(&mut cluster);
-    }
+fn the_example_in_rust_runs_unchanged_while_leaders_are_killed() {
+    let mut cluster = Cluster::start(&["counter"]);
+    counter(&mut cluster);
+    cluster.expect_equal_states();
+}
+
+/// One cluster serves both, because each large component takes many seconds to compile.
+#[test]
+#[ignore = "needs the example apps in JavaScript and Python"]
+fn the_examples_in_other_languages_run_unchanged_while_leaders_are_killed() {
+    let mut cluster = Cluster::start(&["shop", "links"]);
     if cluster.serves("links") {
         links(&mut cluster);
     }

@@ -19,7 +19,7 @@ use ukehi_harness::stop::StopOnDrop;
 
 /// Starts a cluster whose nodes archive in one directory.
 fn start(nodes: u64, archive: &Path) -> Processes {
-    Processes::start_with(nodes, &["--segment-size", "4MiB", "--archive", &archive.display().to_string()])
+    Processes::start_with(nodes, &["--archive", &archive.display().to_string()])
 }
 
 fn back_up(cluster: &Processes, to: &Path) {
@@ -135,6 +135,9 @@ fn a_mistake_is_undone() {
 
 const CLIENTS: usize = 4;
 
+/// The pause of a client after each request, since the test mostly waits.
+const PACE: Duration = Duration::from_millis(50);
+
 /// What clients saw: all values at each number of the common counter.
 type Seen = Mutex<BTreeMap<u64, Vec<Option<u64>>>>;
 
@@ -155,11 +158,12 @@ fn write(nodes: &[Process], number: usize, seen: &Seen, stop: &AtomicBool) {
                 Ok((all, values)) => _ = seen.lock().expect("no client panics").insert(all, values),
                 Err(_) => client = None, // the outcome is unknown, and another node goes on
             }
+            thread::sleep(PACE);
         }
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        thread::sleep(Duration::from_millis(5));
+        thread::sleep(PACE);
     }
 }
 
@@ -182,7 +186,7 @@ fn restored_states_are_those_that_clients_saw_while_nodes_were_killed() {
         let count = || seen.lock().expect("no client panics").len();
         let go_on = || {
             let before = count();
-            wait_until("the clients get on", || (count() > before + 200).then_some(()));
+            wait_until("the clients get on", || (count() > before + 30).then_some(()));
         };
         go_on();
         back_up(&old, &backup);
@@ -221,30 +225,52 @@ fn restored_states_are_those_that_clients_saw_while_nodes_were_killed() {
     assert_eq!(counts.last(), seen.keys().last());
 }
 
+fn write_large(node: &Process, numbers: std::ops::Range<u32>) {
+    let mut client = node.connect();
+    for n in numbers {
+        let _: () = client.set(format!("key {n}"), vec![b'x'; 65_536]).expect("the node itself has space");
+    }
+}
+
+fn wait_for_backlog(node: &Process) {
+    wait_until("entries wait for the archive", || {
+        node.metric("amaters_cluster_archive_wait_seconds").filter(|wait| *wait > 1.0)
+    });
+}
+
 #[test]
-fn a_missing_or_full_archive_disk_costs_no_write() {
+fn a_missing_archive_disk_costs_no_write() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (archive, backup) = (directory.path().join("disk/archive"), directory.path().join("backup"));
+    let old = start(1, &archive);
+    write_large(old.node(1), 0..1);
+    back_up(&old, &backup);
+    write_large(old.node(1), 1..3);
+    wait_for_backlog(old.node(1));
+    wait_until("the operator is told", || old.log(1).contains("Create the directory, or mount its disk").then_some(()));
+
+    fs::create_dir_all(&archive).expect("a new directory");
+    wait_for_archive(old.node(1));
+    assert_eq!(old.node(1).metric("amaters_cluster_archive_gaps_total"), Some(0.0));
+    let new = restored(&old, &backup, &[archive], "latest");
+    assert_eq!(cmd("DBSIZE").query::<u32>(&mut new.node(1).connect()).expect("a read"), 3);
+}
+
+#[test]
+#[ignore = "needs root, to mount a small disk"]
+fn a_full_archive_disk_costs_no_write() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (disk, backup) = (directory.path().join("disk"), directory.path().join("backup"));
     let archive = disk.join("archive");
-    let old = start(1, &archive);
-    let mut client = old.node(1).connect();
-    let mut write = |numbers: std::ops::Range<u32>| {
-        for n in numbers {
-            let _: () = client.set(format!("key {n}"), vec![b'x'; 65_536]).expect("the node itself has space");
-        }
-    };
-    let wait = || old.node(1).metric("amaters_cluster_archive_wait_seconds");
-    write(0..1);
-    back_up(&old, &backup);
-    wait_until("the missing directory is noticed", || wait().filter(|wait| *wait > 1.0));
-    wait_until("the operator is told", || old.log(1).contains("Create the directory, or mount its disk").then_some(()));
-
     let Some(disk) = RamDisk::mount(&disk, 32) else { return skip("full archives", "this user may not mount any") };
     fs::create_dir(&archive).expect("a new directory");
+    let old = start(1, &archive);
+    write_large(old.node(1), 0..1);
+    back_up(&old, &backup);
     wait_for_archive(old.node(1));
     disk.fill();
-    write(1..200);
-    wait_until("the full disk is noticed", || wait().filter(|wait| *wait > 1.0));
+    write_large(old.node(1), 1..200);
+    wait_for_backlog(old.node(1));
     disk.free();
     wait_for_archive(old.node(1));
     assert_eq!(old.node(1).metric("amaters_cluster_archive_gaps_total"), Some(0.0));

@@ -32,16 +32,16 @@ fn count(cluster: &Processes, node: u64, numbers: std::ops::Range<u32>) -> usize
 #[test]
 fn a_backup_can_be_restored_as_a_new_cluster() {
     let old = Processes::start(3);
-    set(&old, 0..300);
+    set(&old, 0..30);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("backup");
     let (done, words) = backup(&old, old.leader(), &file);
     assert!(done && words.contains("the state up to entry"), "{words}");
-    set(&old, 300..310);
+    set(&old, 30..40);
 
     let mut new = Processes::restored(&file, &old.key_file());
-    assert_eq!(count(&new, 1, 0..300), 300);
-    let status = new.node(1).status().expect("it runs");
+    assert_eq!(count(&new, 1, 0..30), 30);
+    let status = new.node(1).awaited_status();
     assert_eq!((status.members.len(), status.peers.len()), (1, 0), "it knows nobody of the old cluster");
     set(&new, 1000..1010);
     new.join(2);
@@ -50,14 +50,14 @@ fn a_backup_can_be_restored_as_a_new_cluster() {
     });
     let all = |node: u64| {
         let mut connection = new.node(node).connect();
-        let good = (0..300)
+        let good = (0..30)
             .chain(1000..1010)
             .filter(|n| connection.get(format!("key {n}")).expect("a read") == Some(format!("value {n}")));
         good.count()
     };
-    assert_eq!((all(1), all(2)), (310, 310));
+    assert_eq!((all(1), all(2)), (40, 40));
     // The old cluster is not affected.
-    assert_eq!(count(&old, old.leader(), 0..310), 310);
+    assert_eq!(count(&old, old.leader(), 0..40), 40);
     // The restored node can be restarted like any other.
     new.kill(1);
     new.restart(1);

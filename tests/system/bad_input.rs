@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redis::Commands;
 use ukehi::admin::RoleView;
-use ukehi_harness::process::{PATIENCE, Processes, STEADY, ukehi, wait_until};
+use ukehi_harness::process::{PATIENCE, Processes, ukehi, wait_until};
 
 /// Runs `ukehi` to its end, since an error must not leave a node running.
 fn run(arguments: &[&str]) -> Output {
@@ -142,9 +142,9 @@ fn talk(address: SocketAddr, bytes: &[u8]) {
 
 #[test]
 fn garbage_on_any_port_does_not_affect_clients() {
-    let cluster = Processes::start_with(3, &STEADY);
+    let cluster = Processes::start(3);
     let leader = cluster.leader();
-    let term = cluster.node(leader).status().unwrap().term;
+    let term = cluster.node(leader).awaited_status().term;
     let mut client = cluster.node(leader).connect();
     // These connections stay open and silent during the whole test.
     let silent: Vec<TcpStream> = (cluster.nodes().iter())
@@ -152,16 +152,17 @@ fn garbage_on_any_port_does_not_affect_clients() {
         .map(|address| TcpStream::connect(address).unwrap())
         .collect();
     for (round, (what, bytes)) in garbage().into_iter().enumerate() {
-        for node in cluster.nodes() {
-            for address in [node.listen, node.client, node.admin] {
-                talk(address, &bytes);
-                talk(address, &bytes[..bytes.len() / 2]);
+        std::thread::scope(|scope| {
+            for address in cluster.nodes().iter().flat_map(|node| [node.listen, node.client, node.admin]) {
+                for part in [&bytes[..], &bytes[..bytes.len() / 2]] {
+                    scope.spawn(move || talk(address, part));
+                }
             }
-        }
+        });
         let _: () = client.set("round", round).unwrap_or_else(|error| panic!("after {what}: {error}"));
         assert_eq!(cluster.node(3).connect().get::<_, usize>("round").unwrap(), round, "after {what}");
     }
-    let status = cluster.node(leader).status().unwrap();
+    let status = cluster.node(leader).awaited_status();
     assert_eq!((status.role, status.term), (RoleView::Leader, term), "no election was needed");
     drop(silent);
 }

@@ -10,6 +10,7 @@ use ukehi_harness::external_programs::{ExternalPrograms, skip, words};
 use ukehi_harness::process::{Processes, wait_until};
 
 #[test]
+#[ignore = "needs Python and pip"]
 fn python_programs_work_unchanged() {
     let external_programs = ExternalPrograms::copy("clients/python", "requirements.txt");
     run_all(&external_programs.programs("py"), external_programs.install_pip(), || {
@@ -20,6 +21,7 @@ fn python_programs_work_unchanged() {
 }
 
 #[test]
+#[ignore = "needs Node.js and npm"]
 fn javascript_programs_work_unchanged() {
     let external_programs = ExternalPrograms::copy("clients/js", "package.json");
     run_all(&external_programs.programs("mjs"), external_programs.install_npm(), || Command::new("node"));
@@ -29,7 +31,8 @@ fn javascript_programs_work_unchanged() {
 /// earlier.
 #[test]
 fn a_lock_expires_on_time_despite_a_failover() {
-    const TIME: Duration = Duration::from_secs(4);
+    /// Longer than an election takes.
+    const TIME: Duration = Duration::from_secs(6);
     let mut cluster = Processes::start(3);
     let take = |client: &mut redis::Connection, holder: &str| {
         let options = SetOptions::default().conditional_set(ExistenceCheck::NX);

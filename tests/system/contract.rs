@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use wasmtime::Engine;
+use ukehi_harness::process::warm_cache;
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
+use wasmtime::{Config, Engine};
 
 /// All functions that cross the sandbox boundary. Adding one extends what a guest can do.
 const IMPORTS: [&str; 40] = [
@@ -107,7 +108,9 @@ fn an_unlisted_import_is_reported() {
 
 /// The names of a component's imports and exports; for an interface, those of its functions.
 fn boundary(component: &[u8]) -> (BTreeSet<String>, BTreeSet<String>) {
-    let engine = Engine::default();
+    // With the settings of a node, the compiled component is in the cache.
+    warm_cache();
+    let engine = crate::engine::cached(Config::new().epoch_interruption(true));
     let component = Component::new(&engine, component).expect("it loads: was it built with UKEHI_SKIP_COMPONENT?");
     let component = component.component_type();
     let imports = component.imports(&engine).flat_map(|(name, import)| names(&engine, name, &import.ty)).collect();

@@ -32,6 +32,7 @@ fn databases_wait_for_the_last_upgrade_and_survive_restarts() {
     wait_until("all nodes support databases", || {
         cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.feature_level == 3)).then_some(())
     });
+    cluster.ready(3);
     for database in [1, 2, 15] {
         let mut client = connect(&cluster, 1, database).expect("it is selected");
         let _: () = client.set("key", database).expect("it is written");
@@ -47,8 +48,8 @@ fn databases_wait_for_the_last_upgrade_and_survive_restarts() {
         assert_eq!((get(0, "precious"), get(0, "key")), (Ok(Some(1)), Ok(None)));
         assert_eq!([1, 2, 15].map(|database| get(database, "key")), [Ok(None), Ok(Some(2)), Ok(Some(15))]);
     }
-    // Nodes compare their states only after writes.
     let _: () = connect(&cluster, 1, 3).expect("it is selected").set("key", 3).expect("it is written");
+    cluster.transfer(); // a new leader compares the states at once
     wait_until("the nodes compare their states", || {
         cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.states.equal_at > 0)).then_some(())
     });

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ukehi_harness::external_programs::{skip, words as said_by};
-use ukehi_harness::process::{Processes, said, ukehi, wait_until};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until, write_script};
 
 #[test]
 fn dashboard_and_alerts_use_existing_metrics() {
     // Only a node with a witness has its metrics. Three voters don't need it to answer.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let witness = format!("http://{}/ukehi", silent.local_addr().expect("it is bound"));
-    let cluster = Processes::start_secured(3, &["--segment-size", "4MiB", "--witness", &witness]);
+    let cluster = Processes::start_secured(3, &["--witness", &witness]);
     let metrics = wait_until("the node tells its metrics", || cluster.node(1).metrics());
     let names: BTreeSet<_> = metrics.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
     for file in ["alerts.yaml", "grafana.json"] {
@@ -38,18 +38,14 @@ fn environment_variables_match_options() {
 }
 
 #[test]
-#[cfg(unix)]
 fn added_pods_join_the_cluster_on_kubernetes() {
-    use std::os::unix::fs::PermissionsExt as _;
-
     let manifest = read("deploy/kubernetes.yaml");
     let script = manifest.lines().skip_while(|line| line.trim() != "- |").skip(1);
     let script: String =
         script.take_while(|line| line.starts_with("              ")).map(|line| format!("{line}\n")).collect();
     let directory = tempfile::tempdir().expect("a directory");
     let program = directory.path().join("ukehi");
-    fs::write(&program, "#!/bin/sh\necho \"$*, $UKEHI_PEER, $UKEHI_JOIN, $UKEHI_ADVERTISE\"\n").expect("a new file");
-    fs::set_permissions(program, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    write_script(&program, "#!/bin/sh\necho \"$*, $UKEHI_PEER, $UKEHI_JOIN, $UKEHI_ADVERTISE\"\n");
     for (id, expected) in [
         ("1", "start, 1=a:1, , \n"),
         (
@@ -78,11 +74,16 @@ fn each_alert_links_to_documentation() {
 }
 
 #[test]
-fn each_alert_fires_in_its_situation_only() {
+fn each_alert_has_a_test() {
     let (alerts, tests) = (read("deploy/alerts.yaml"), read("tests/alerts.yaml"));
     for alert in alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(tests.contains(&format!("alertname=\"{alert}\"")), "tests/alerts.yaml has no test of {alert}");
     }
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn each_alert_fires_in_its_situation_only() {
     match Command::new("promtool").args(["test", "rules"]).arg(path("tests/alerts.yaml")).output() {
         Ok(output) => assert!(output.status.success(), "{}", said_by(&output)),
         Err(error) => skip("alerts", &format!("promtool, of Debian's package prometheus, can't be run: {error}")),

@@ -2,19 +2,15 @@
 
 use amaters_cluster::engine::SandboxLimits;
 use amaters_cluster::snapshot::MemorySnapshots;
-use amaters_cluster::{Command, MemoryNetwork, MemoryPersistence, NodeState, RaftConfig, RaftError, RaftNode};
-use ukehi_harness::process::{PATIENCE, wait_until};
-
-/// Settings with which a request outlasts elections and long replays on a slow machine.
-fn patient(config: RaftConfig) -> RaftConfig {
-    RaftConfig { request_timeout: PATIENCE, ..config }
-}
+use amaters_cluster::{Command, MemoryNetwork, MemoryPersistence, NodeState, RaftError, RaftNode};
+use ukehi_harness::process::wait_until;
+use ukehi_harness::timeouts::patient_config;
 
 /// If the guest runs out of memory, a new instance replaces it, with all acknowledged data.
 #[test]
 fn the_node_survives_a_trap() {
     let limits = SandboxLimits { memory: 32 << 20, ..SandboxLimits::default() };
-    let node = RaftNode::builder(RaftConfig::new(1, vec![1])).limits(limits).start().expect("a node starts");
+    let node = RaftNode::builder(patient_config(1, vec![1])).limits(limits).start().expect("a node starts");
     let before = node.propose(Command::from_str("before")).expect("a cluster of one commits");
     let monster = Command::from_bytes(vec![0; 64 << 20]);
     let error = node.propose(monster).expect_err("it fits in no memory that the guest may have");
@@ -33,7 +29,7 @@ fn a_long_log_is_applied_after_a_restart() {
     let (journal, snapshots) = (MemoryPersistence::default(), MemorySnapshots::default());
     let start = || {
         let (journal, snapshots) = (journal.open(Box::new(drop)), snapshots.open(Box::new(drop)));
-        let builder = RaftNode::builder(patient(RaftConfig::new(1, vec![1])))
+        let builder = RaftNode::builder(patient_config(1, vec![1]))
             .storage(move |on_durable| Ok(Box::new(journal.open(on_durable))));
         builder.snapshots(move |on_report| Ok(Box::new(snapshots.open(on_report)))).start().expect("a node starts")
     };
@@ -53,15 +49,15 @@ fn a_long_log_is_applied_after_a_restart() {
 #[test]
 fn custom_storage_requires_custom_snapshots() {
     let journal = MemoryPersistence::default();
-    let builder = RaftNode::builder(RaftConfig::new(1, vec![1]))
-        .storage(move |on_durable| Ok(Box::new(journal.open(on_durable))));
+    let builder =
+        RaftNode::builder(patient_config(1, vec![1])).storage(move |on_durable| Ok(Box::new(journal.open(on_durable))));
     let error = builder.start().expect_err("snapshots in memory would be gone at the next start").to_string();
     assert!(error.contains("both storage and snapshots"), "{error}");
 }
 
 #[test]
 fn an_empty_proposal_has_no_outcomes() {
-    let node = RaftNode::new(RaftConfig::new(1, vec![1])).expect("a node starts");
+    let node = RaftNode::new(patient_config(1, vec![1])).expect("a node starts");
     assert!(pollster::block_on(node.handle().propose(Vec::new())).is_empty());
     node.propose(Command::from_str("x")).expect("and disturbs nobody");
 }
@@ -71,7 +67,7 @@ fn a_stopped_leader_is_replaced() {
     let network = MemoryNetwork::default();
     let start = |id: u64| {
         let network = network.clone();
-        let builder = RaftNode::builder(patient(RaftConfig::new(id, vec![1, 2, 3])));
+        let builder = RaftNode::builder(patient_config(id, vec![1, 2, 3]));
         builder.network(move |inlet| Ok(network.join(id.into(), inlet))).start()
     };
     let mut nodes: Vec<RaftNode> = (1..=3).map(start).collect::<Result<_, _>>().expect("nodes start");

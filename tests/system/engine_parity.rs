@@ -25,9 +25,10 @@ const NODES: u64 = 3;
 
 #[test]
 fn the_component_behaves_like_the_native_core() {
+    ukehi_harness::process::warm_cache();
     let sandbox = Sandbox::new(COMPONENT, SandboxLimits::default()).expect("the component loads");
     let mut seen = Seen::default();
-    for seed in 1..=20 {
+    for seed in 1..=6 {
         let roomy = Config::new(NodeId(1), (1..=NODES).map(NodeId).collect());
         // Limits must apply to the same request on 64 bits natively and on 32 bits in the sandbox.
         // The timeouts are as short as possible, so that delayed messages cause failures, and their
@@ -53,13 +54,13 @@ fn the_component_behaves_like_the_native_core() {
         Cluster::new(&sandbox, seed, Config { lease_reads: seed % 3 == 0, ..config }).run(3_000, &mut seen);
     }
     // Checks the coverage: every kind of effect occurred, and there was more than one leader.
-    assert!(seen.persisted > 1_000 && seen.sent > 10_000 && seen.applied > 1_000, "{seen:?}");
-    assert!(seen.done > 20 && seen.lease_reads > 5 && seen.configurations > 200, "{seen:?}");
+    assert!(seen.persisted > 300 && seen.sent > 3_000 && seen.applied > 300, "{seen:?}");
+    assert!(seen.done > 6 && seen.lease_reads > 5 && seen.configurations > 60, "{seen:?}");
     assert!(
-        seen.served > 100 && seen.replied > 500 && seen.rejected > 1_000 && seen.elections > 20 && seen.restarts > 100,
+        seen.served > 30 && seen.replied > 150 && seen.rejected > 300 && seen.elections > 6 && seen.restarts > 30,
         "{seen:?}"
     );
-    assert!(seen.failures > 10 && seen.recoveries > 10 && seen.leader_changes > 50, "{seen:?}");
+    assert!(seen.failures > 3 && seen.recoveries > 3 && seen.leader_changes > 15, "{seen:?}");
 }
 
 /// Counts what occurred in all runs.

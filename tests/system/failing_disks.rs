@@ -9,21 +9,21 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::Signal;
 use ukehi_harness::damage::snapshots;
 use ukehi_harness::external_programs::skip;
-use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::load::{LoadSize, RunningWriters, write_many_entries};
 use ukehi_harness::process::{Processes, wait_until};
 use ukehi_harness::ram_disk::RamDisk;
 
-const SMALL: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "256KiB"];
+const SMALL: [&str; 2] = ["--snapshot-every-bytes", "256KiB"];
 const SIZE: LoadSize = LoadSize { writers: 8, keys: 32, value: 4096 };
+/// The pause of a writer after each request, since the tests mostly wait.
+const PACE: Duration = Duration::from_millis(50);
 
 /// Three nodes without encryption. A process with keys can't read its own memory through `/proc`,
 /// which `make_unreadable` needs.
 fn cluster(flags: &[&str]) -> Processes {
     let mut cluster = Processes::prepare(3, flags);
     cluster.set_encryption(&["--no-encryption"]);
-    (1..=3).for_each(|id| cluster.restart(id));
-    (1..=3).for_each(|id| cluster.ready(id));
-    cluster
+    cluster.started()
 }
 
 /// Replaces the file by a link to the process' own memory. Reads then fail with `EIO`, like for a
@@ -31,11 +31,6 @@ fn cluster(flags: &[&str]) -> Processes {
 fn make_unreadable(path: &Path) {
     fs::remove_file(path).expect("the file is there");
     std::os::unix::fs::symlink("/proc/self/mem", path).expect("a link can be made");
-}
-
-fn let_them_write(load: &RunningWriters, more: u64) {
-    let began = load.acknowledged();
-    wait_until("the writers get on", || (load.acknowledged() >= began + more).then_some(()));
 }
 
 /// Stops the writers, and reads all their keys back from each node.
@@ -50,7 +45,7 @@ fn nothing_is_lost(cluster: &Processes, load: RunningWriters) {
 #[test]
 fn a_node_falls_back_from_an_unreadable_snapshot() {
     let mut cluster = cluster(&SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
     let id = cluster.leader() % 3 + 1;
     wait_until("it has two snapshots", || (snapshots(&cluster.data_dir(id)).len() == 2).then_some(()));
     cluster.kill(id);
@@ -65,8 +60,8 @@ fn a_node_falls_back_from_an_unreadable_snapshot() {
 #[test]
 fn a_node_repairs_an_unreadable_journal() {
     let mut cluster = cluster(&[&SMALL[..], &["--on-corruption", "repair"]].concat());
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
-    let_them_write(&load, 300);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
+    load.let_them_write(100);
     let id = cluster.leader() % 3 + 1;
     cluster.kill(id);
     let segments = fs::read_dir(cluster.data_dir(id).join("wal")).expect("there is a journal").flatten();
@@ -83,19 +78,17 @@ fn a_node_repairs_an_unreadable_journal() {
 #[test]
 fn a_leader_replaces_an_unreadable_snapshot() {
     let mut cluster = cluster(&SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
-    let_them_write(&load, 100);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
+    load.let_them_write(100);
     let away = cluster.leader() % 3 + 1;
     cluster.kill(away);
     // Either of them may lead when the follower returns. It has no more entries than they have now.
     let others = [away % 3 + 1, (away + 1) % 3 + 1];
     let [one, other] = others.map(|id| wait_until("it answers", || cluster.node(id).status()).last);
     let had = one.max(other);
-    for id in others {
-        wait_until("it has let go of what the follower lacks", || {
-            cluster.node(id).status().filter(|status| status.first > had + 1)
-        });
-    }
+    write_many_entries(cluster.node(others[0]), "they have let go of what the follower lacks", || {
+        others.iter().all(|id| cluster.node(*id).status().is_some_and(|status| status.first > had + 1))
+    });
     let book = load.stop();
     for id in others {
         let files = wait_until("its last snapshot is complete, and has replaced the oldest", || {
@@ -113,8 +106,9 @@ fn a_leader_replaces_an_unreadable_snapshot() {
 }
 
 #[test]
+#[ignore = "needs root, to mount small disks"]
 fn a_cluster_with_full_disks_elects_a_leader_and_serves_reads() {
-    let mut cluster = Processes::prepare(3, &["--segment-size", "4MiB"]);
+    let mut cluster = Processes::prepare(3, &[]);
     let disks: Option<Vec<_>> = (1..=3).map(|id| RamDisk::mount(&cluster.data_dir(id), 24)).collect();
     let Some(disks) = disks else { return skip("full disks", "this user may not mount any") };
     (1..=3).for_each(|id| cluster.restart(id));
@@ -141,7 +135,7 @@ fn a_cluster_with_full_disks_elects_a_leader_and_serves_reads() {
 /// so the follower can't finish writing its new term.
 fn stall_a_disk(cluster: &mut Processes) -> u64 {
     let leader = cluster.leader();
-    let (id, term) = (leader % 3 + 1, cluster.node(leader).status().expect("it answers").term);
+    let (id, term) = (leader % 3 + 1, cluster.node(leader).awaited_status().term);
     let copy = cluster.data_dir(id).join("wal/hard-state-0.tmp");
     fs::remove_file(&copy).expect("there is a copy");
     mknodat(CWD, &copy, FileType::Fifo, Mode::RWXU, 0).expect("a pipe can be made");
@@ -153,21 +147,24 @@ fn stall_a_disk(cluster: &mut Processes) -> u64 {
 }
 
 #[test]
-fn a_node_with_a_hanging_disk_stops_within_ten_seconds_or_on_a_second_signal() {
-    for signals in [1, 2] {
-        let mut cluster = cluster(&SMALL);
-        let id = stall_a_disk(&mut cluster);
-        let began = Instant::now();
-        cluster.signal(id, Signal::TERM);
-        wait_until("it stops", || cluster.log(id).contains("stopping: SIGTERM").then_some(()));
-        std::thread::sleep(Duration::from_secs(3)); // a node with a working disk would have ended
-        assert!(cluster.is_running(id), "it waits for its disk");
-        if signals == 2 {
-            cluster.signal(id, Signal::INT);
-        }
-        cluster.ended(id);
-        let limit = Duration::from_secs(if signals == 2 { 7 } else { 14 });
-        assert!(began.elapsed() < limit, "{signals} signals: {:?}", began.elapsed());
-        assert!(cluster.log(id).contains("No acknowledged write is lost"), "{}", cluster.log(id));
-    }
+fn a_node_with_a_hanging_disk_stops_after_ten_seconds() {
+    let mut cluster = cluster(&SMALL);
+    let id = stall_a_disk(&mut cluster);
+    let began = Instant::now();
+    cluster.stop(id);
+    assert!(began.elapsed() >= Duration::from_secs(10), "it waits for its disk");
+    let log = cluster.log(id);
+    assert!(log.contains("was closed: the time limit was exceeded. No acknowledged write is lost"), "{log}");
+}
+
+#[test]
+fn a_node_with_a_hanging_disk_stops_on_a_second_signal() {
+    let mut cluster = cluster(&SMALL);
+    let id = stall_a_disk(&mut cluster);
+    cluster.signal(id, Signal::TERM);
+    wait_until("it stops", || cluster.log(id).contains("stopping: SIGTERM").then_some(()));
+    cluster.signal(id, Signal::INT);
+    cluster.ended(id);
+    let log = cluster.log(id);
+    assert!(log.contains("was closed: SIGINT. No acknowledged write is lost"), "{log}");
 }

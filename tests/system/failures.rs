@@ -1,13 +1,14 @@
 //! How embedding programs and operators learn of failures and leader changes.
 
-use amaters_cluster::{FailoverEvent, FailureEvent, MemoryNetwork, NodeEvent, NodeState, RaftConfig, RaftNode};
+use amaters_cluster::{FailoverEvent, FailureEvent, MemoryNetwork, NodeEvent, NodeState, RaftNode};
 use ukehi_harness::process::{Processes, wait_until};
+use ukehi_harness::timeouts::patient_config;
 
 #[test]
 fn embedding_programs_are_redirected_to_the_new_leader() {
     let network = MemoryNetwork::default();
     let start = |id: u64| {
-        let (builder, network) = (RaftNode::builder(RaftConfig::new(id, vec![1, 2, 3])), network.clone());
+        let (builder, network) = (RaftNode::builder(patient_config(id, vec![1, 2, 3])), network.clone());
         builder.network(move |inlet| Ok(network.join(id.into(), inlet))).start()
     };
     let mut nodes: Vec<RaftNode> = (1..=3).map(start).collect::<Result<_, _>>().expect("nodes start");

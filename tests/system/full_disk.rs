@@ -7,7 +7,7 @@ use ukehi_harness::load::{LoadSize, RunningWriters};
 use ukehi_harness::process::{Process, Processes, wait_until};
 use ukehi_harness::ram_disk::RamDisk;
 
-const FLAGS: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "1MiB"];
+const FLAGS: [&str; 2] = ["--snapshot-every-bytes", "1MiB"];
 /// The size of the small disks in MiB: enough for three segments and the snapshots.
 const MIB: u32 = 24;
 const SIZE: LoadSize = LoadSize { writers: 4, keys: 16, value: 4096 };
@@ -16,12 +16,13 @@ const SIZE: LoadSize = LoadSize { writers: 4, keys: 16, value: 4096 };
 fn with_small_disks(nodes: u64, small: &[u64]) -> Option<(Processes, Vec<RamDisk>)> {
     let mut cluster = Processes::prepare(nodes, &FLAGS);
     let disks = small.iter().map(|id| RamDisk::mount(&cluster.data_dir(*id), MIB)).collect::<Option<Vec<_>>>();
-    if disks.is_none() {
+    let Some(disks) = disks else {
         skip("full disks", "this user may not mount any");
-    }
+        return None;
+    };
     (1..=nodes).for_each(|id| cluster.restart(id));
     cluster.leader();
-    Some((cluster, disks?))
+    Some((cluster, disks))
 }
 
 fn set(client: &mut Connection, key: &str) -> RedisResult<()> {
@@ -42,6 +43,7 @@ fn disk_is_full(node: &Process) -> bool {
 }
 
 #[test]
+#[ignore = "needs root, to mount small disks"]
 fn a_single_node_with_a_full_disk_serves_reads_and_recovers() {
     let Some((mut cluster, disks)) = with_small_disks(1, &[1]) else { return };
     let mut client = cluster.node(1).connect();
@@ -61,7 +63,7 @@ fn a_single_node_with_a_full_disk_serves_reads_and_recovers() {
     // A node that is stopped with a full disk ends cleanly, and has all data after a restart.
     disks[0].fill();
     refused(&mut client);
-    let (exit, _) = cluster.stop(1);
+    let exit = cluster.stop(1);
     assert!(exit.success(), "{}", cluster.log(1));
     disks[0].free();
     cluster.restart(1);
@@ -71,6 +73,7 @@ fn a_single_node_with_a_full_disk_serves_reads_and_recovers() {
 }
 
 #[test]
+#[ignore = "needs root, to mount small disks"]
 fn a_leader_with_a_full_disk_transfers_leadership() {
     let Some((cluster, disks)) = with_small_disks(3, &[1, 2, 3]) else { return };
     let load = RunningWriters::start(cluster.nodes(), SIZE);
@@ -78,8 +81,7 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
     let disk = &disks[usize::try_from(first).expect("it is small") - 1];
     disk.fill();
     wait_until("another node leads", || (disk_is_full(cluster.node(first)) && cluster.leader() != first).then_some(()));
-    let so_far = load.acknowledged();
-    wait_until("the writers get on", || (load.acknowledged() >= so_far + 2000).then_some(()));
+    load.let_them_write(2000);
     disk.free();
     wait_until("it has space", || (!disk_is_full(cluster.node(first))).then_some(()));
     let book = load.stop();
@@ -91,9 +93,10 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
 
 /// The nodes' own data fills the disks, so only deleting keys frees space.
 #[test]
+#[ignore = "needs root, to mount small disks"]
 fn disks_that_are_full_of_data_can_be_emptied() {
     for nodes in [1, 3] {
-        let mut cluster = Processes::prepare(nodes, &["--segment-size", "4MiB", "--snapshot-every-bytes", "8MiB"]);
+        let mut cluster = Processes::prepare(nodes, &["--snapshot-every-bytes", "8MiB"]);
         let disks: Option<Vec<_>> = (1..=nodes).map(|id| RamDisk::mount(&cluster.data_dir(id), 60)).collect();
         let Some(_disks) = disks else { return skip("disks full of data", "this user may not mount any") };
         (1..=nodes).for_each(|id| cluster.restart(id));

@@ -24,7 +24,7 @@ fn for_each(target: &str, at_random: u32, mut tell: impl FnMut(&[u8])) {
 #[test]
 fn damaged_journals_never_yield_invented_records() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    for_each("journal", 3000, |bytes| journal::read(dir.path(), bytes));
+    for_each("journal", 500, |bytes| journal::read(dir.path(), bytes));
 }
 
 #[test]

@@ -1,64 +1,43 @@
 //! Clients that send slow requests, and clients that try to exhaust shared limits.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::TcpStream;
 use std::thread;
-use std::time::Duration;
 
 use redis::{Commands as _, Connection, RedisResult, cmd};
-use ukehi_harness::greedy::Latencies;
-use ukehi_harness::process::{PATIENCE, Process, Processes};
+use ukehi_harness::greedy::write_and_read;
+use ukehi_harness::process::{Processes, wait_until};
 
-/// The limit for the latency of other clients: half of the time limit of a request.
-const IN_TIME: Duration = Duration::from_secs(1);
-
-/// An election counts only if there is one in each of so many rounds, because a busy machine causes
-/// some, too.
-const ROUNDS: usize = 3;
-
-/// Sends requests in one piece, and waits for their one-line answers.
-fn pipeline(node: SocketAddr, command: &redis::Cmd, count: usize) {
-    let mut client = TcpStream::connect(node).expect("the node takes clients");
-    client.set_read_timeout(Some(PATIENCE)).expect("a time-out can be set");
-    client.write_all(&command.get_packed_command().repeat(count)).expect("the node takes requests");
-    let (mut lines, mut buffer) = (0, vec![0; 64 << 10]);
-    while lines < count {
-        let length = client.read(&mut buffer).expect("the node answers");
-        assert!(length > 0, "the node has ended the connection");
-        lines += buffer[..length].iter().filter(|byte| **byte == b'\n').count();
-    }
-}
-
-/// The highest latency of small requests while another client is being served.
-fn longest_beside(node: &Process, greedy: impl FnOnce(SocketAddr) + Send) -> Duration {
-    thread::scope(|scope| {
-        let address = node.client;
-        let greedy = scope.spawn(move || greedy(address));
-        let mut longest = Duration::ZERO;
-        while !greedy.is_finished() {
-            longest = longest.max(Latencies::measure(node, Duration::from_millis(100)).all_but_one_in(usize::MAX));
-        }
-        greedy.join().expect("it gets its answers");
-        longest
-    })
-}
-
+/// The pipeline would keep the node busy for much longer than an election timeout. The test ends
+/// long before it.
 #[test]
-fn pipelined_keys_commands_delay_neither_clients_nor_heartbeats() {
+fn pipelined_keys_commands_hold_up_neither_clients_nor_heartbeats() {
+    const COMMANDS: usize = 4000;
+    const ANSWER: &[u8] = b"*0\r\n";
     let cluster = Processes::start(3);
-    let mut client = cluster.node(cluster.leader()).connect();
-    for first in (0..60_000).step_by(5000) {
-        let pairs: Vec<_> = (first..first + 5000).map(|number| (format!("user:{number}:settings"), "x")).collect();
+    let leader = cluster.node(cluster.leader());
+    let (term, mut client) = (leader.awaited_status().term, leader.connect());
+    for first in (0..4000).step_by(2000) {
+        let pairs: Vec<_> = (first..first + 2000).map(|number| (format!("user:{number}:settings"), "x")).collect();
         client.mset::<_, _, ()>(&pairs).expect("keys are written");
     }
-    let keeps_the_lead = (0..ROUNDS).any(|_| {
-        let leader = cluster.node(cluster.leader());
-        let term = leader.status().expect("it answers").term;
-        let longest = longest_beside(leader, |node| pipeline(node, cmd("KEYS").arg("*nothing"), 300));
-        assert!(longest < IN_TIME, "a small request took {longest:?}");
-        leader.status().expect("it answers").term == term
+    let mut greedy = TcpStream::connect(leader.client).expect("the node takes clients");
+    greedy.write_all(&cmd("KEYS").arg("*nothing").get_packed_command().repeat(COMMANDS)).expect("it takes requests");
+    greedy.set_nonblocking(true).expect("a socket has this option");
+    let mut answers = Vec::new();
+    let mut answered = || {
+        let end = greedy.read_to_end(&mut answers).expect_err("the connection stays open");
+        assert_eq!(end.kind(), ErrorKind::WouldBlock);
+        answers.len() / ANSWER.len()
+    };
+    wait_until("the node works on the pipeline", || {
+        write_and_read(&mut client, 0);
+        (answered() > 0).then_some(())
     });
-    assert!(keeps_the_lead, "there was an election in each round");
+    (1..=10).for_each(|value| write_and_read(&mut client, value));
+    assert!(answered() < COMMANDS, "small requests were answered only after the pipeline");
+    assert!(answers.starts_with(ANSWER));
+    assert_eq!(leader.awaited_status().term, term, "there was an election");
 }
 
 #[test]

@@ -97,9 +97,11 @@ fn all_writes_of_the_load_are_measured() {
     let load = Load { clients: 7, pipeline: 3, value: 10_000, keys: 10 };
     let mut clients = ClosedLoop::connect(&nodes, &load).expect("all nodes accept clients");
     for _ in 0..2 {
-        // A slow machine needs a longer run.
-        let mut measure = |millis| clients.run(Duration::from_millis(millis)).expect("all answers are OK").len();
-        assert!([200, 1000, 5000].into_iter().any(|millis| measure(millis) > 100), "no run has 100 writes");
+        let mut measured = 0;
+        wait_until("100 writes are measured", || {
+            measured += clients.run(Duration::from_millis(200)).expect("all answers are OK").len();
+            (measured > 100).then_some(())
+        });
     }
 }
 

@@ -17,6 +17,7 @@ fn h60_all_three_disks_can_be_replaced_in_turn_without_loss() {
     let mut cluster = Processes::start(3);
     for (round, id) in [cluster.leader(), 1, 2, 3].into_iter().enumerate() {
         let key = format!("before {round}");
+        cluster.ready(id);
         let _: () = cluster.node(id).connect().set(&key, round).expect("it is acknowledged");
         replace_disk(&mut cluster, id);
         wait_until("the node votes again", || {
@@ -30,6 +31,7 @@ fn h60_all_three_disks_can_be_replaced_in_turn_without_loss() {
             let roles: Vec<_> = node.status()?.members.iter().map(|it| it.role.to_string()).collect();
             (roles == ["voter"; 3]).then_some(())
         });
+        cluster.ready(node.id);
         for round in 0..4 {
             let found: Option<usize> = node.connect().get(format!("before {round}")).expect("it answers");
             assert_eq!(found, Some(round), "at node {}", node.id);
@@ -43,7 +45,7 @@ fn the_last_of_three_nodes_can_start_a_new_cluster() {
     let mut client = cluster.node(3).connect();
     // Large enough that joining nodes need more than one request; the first entries identify the
     // old cluster.
-    for key in 0..100 {
+    for key in 0..40 {
         let _: () = client.set(key, vec![b'x'; 60_000]).expect("it is acknowledged");
     }
     let _: () = client.set("kept", "yes").expect("it is acknowledged");
@@ -73,6 +75,7 @@ fn the_last_of_three_nodes_can_start_a_new_cluster() {
     assert!(done && told.contains("is the only member of the new cluster"), "{told}");
 
     cluster.restart(3);
+    cluster.ready(3);
     let kept: String = cluster.node(3).connect().get("kept").expect("it leads alone");
     assert_eq!(kept, "yes");
     cluster.join(4);

@@ -1,6 +1,10 @@
 //! Tests of the library and of the program `ukehi`, with real processes, sockets and files.
 //!
 //! Tests that need more than Rust are ignored, with the reason. `cargo xtask test --all` runs them.
+//!
+//! All tests share one process, and run beside each other on a machine that may be busy. So they
+//! wait for events and measure no times, and their nodes have long
+//! [timeouts](ukehi_harness::timeouts).
 
 #![cfg(unix)]
 
@@ -15,6 +19,7 @@ mod contract;
 mod databases;
 mod deploy;
 mod embedding;
+mod engine;
 mod engine_parity;
 mod failing_disks;
 mod failures;

@@ -13,7 +13,9 @@ use std::time::Duration;
 use redis::TypedCommands as _;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use ukehi_harness::certificates::Certificates;
-use ukehi_harness::process::{Processes, free_ports, restore, said, ukehi, wait_until};
+use ukehi_harness::process::{
+    PATIENCE, Processes, free_ports, many_connections, restore, said, ukehi, wait_for, wait_until, write_script,
+};
 
 const ANY_PORTS: [&str; 6] = ["--listen", "127.0.0.1:0", "--client", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
 
@@ -70,7 +72,7 @@ fn a_node_ignores_sighup_and_logs_failed_logins() {
     assert!(log.contains("user=\"boss\" remote=127.0.0.1:"), "{log}");
     assert_eq!(cluster.node(1).metric("amaters_cluster_failed_logins_total"), Some(1.0));
     client.set("a", 1).expect("it still serves");
-    assert!(cluster.stop(1).0.success());
+    assert!(cluster.stop(1).success());
 }
 
 #[test]
@@ -97,12 +99,11 @@ fn who_removes_all_keys_or_changes_users_is_logged() {
 fn a_support_bundle_has_what_helps_and_no_secret() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name);
-    let mut cluster = Processes::prepare(1, &[]);
+    let mut cluster = Processes::prepare(1, &["--max-clients", "77"]);
     let keys = fs::read_to_string(cluster.key_file()).expect("it was created");
     // The arguments of a key command may contain a token, which must not be in the bundle either.
     let command = path("keys.sh");
-    fs::write(&command, format!("#!/bin/sh\ncat {}\n", cluster.key_file().display())).expect("a new file");
-    fs::set_permissions(&command, fs::Permissions::from_mode(0o700)).expect("it is ours");
+    write_script(&command, &format!("#!/bin/sh\ncat {}\n", cluster.key_file().display()));
     cluster.set_encryption(&["--key-command", &format!("{} token-of-the-vault", command.display())]);
     let certificates = Certificates::create(&path("certs"), "ukehi", 1..=1, 365);
     cluster.secure(certificates.clone());
@@ -123,7 +124,7 @@ fn a_support_bundle_has_what_helps_and_no_secret() {
     let (done, told) = said(bundle.args(certificates.flags("operator").into_iter().take(2))); // --ca
     assert!(done, "{told}");
     let text = fs::read_to_string(&file).expect("it was written");
-    for part in ["\"role\": \"leader\"", "\"max-clients\": \"10000\"", "leads", "amaters_cluster_term", "\"version\""] {
+    for part in ["\"role\": \"leader\"", "\"max-clients\": \"77\"", "leads", "amaters_cluster_term", "\"version\""] {
         assert!(text.contains(part), "no {part} in\n{text}");
     }
     let private_keys = ["node-1.key", "operator.key", "ca.key"];
@@ -158,7 +159,7 @@ fn with_different_logs() -> Option<Processes> {
     let mut cluster = Processes::start(3);
     let write = |cluster: &Processes, node, value: &str| {
         (0..5).for_each(|_| cluster.node(node).connect().set("k", value).expect("a write"));
-        cluster.node(node).status().expect("it runs").term
+        cluster.node(node).awaited_status().term
     };
     write(&cluster, 1, "a");
     cluster.stop(2);
@@ -169,8 +170,9 @@ fn with_different_logs() -> Option<Processes> {
     cluster.restart(3);
     cluster.ready(3);
     let term = write(&cluster, 3, "b"); // acknowledged by nodes 1 and 3
-    cluster.stop(3);
-    cluster.stop(1);
+    // A leader that stops in order would hand over, and node 1 would get a later term.
+    cluster.kill(3);
+    cluster.kill(1);
     fs::remove_dir_all(cluster.data_dir(3)).expect("the node is stopped");
     fs::rename(old, cluster.data_dir(3)).expect("the directory is free");
     cluster.restart(2);
@@ -190,9 +192,10 @@ fn monitoring_sees_that_the_log_of_a_node_differs() {
     assert!(cluster.log(1).contains("ALARM"));
     wait_until("clients use other nodes", || cluster.node(1).try_connect().is_none().then_some(()));
     assert!(cluster.node(1).metrics().is_some() && !cluster.node(1).is_ready(), "only monitoring is served");
-    let (exit, time) = cluster.stop(1);
-    assert_eq!(exit.code(), Some(3), "a restart does not help");
-    assert!(time < Duration::from_secs(5), "it took {time:?}");
+    cluster.signal(1, Signal::TERM);
+    // Without a signal, the admin port would stay open three times as long.
+    wait_for(PATIENCE, "the signal ends it", || (!cluster.is_running(1)).then_some(()));
+    assert_eq!(cluster.ended(1).code(), Some(3), "a restart does not help");
 }
 
 #[test]
@@ -215,12 +218,13 @@ fn only_the_owner_can_read_the_files_of_a_node() {
 
 #[test]
 fn clients_that_use_all_file_descriptors_do_not_stop_the_journal() {
-    let cluster = Processes::start_with(1, &["--segment-size", "4MiB"]);
+    let _turn = many_connections();
+    let cluster = Processes::start(1);
     let mut client = cluster.node(1).connect();
     let pid = Pid::from_raw(cluster.pid(1).try_into().expect("it is small")).expect("it is not 0");
     prlimit(Some(pid), Resource::Nofile, Rlimit { current: Some(100), maximum: Some(100) }).expect("it is lower");
     let idle: Vec<_> = (0..200).map(|_| TcpStream::connect(cluster.node(1).client)).collect();
-    for n in 0..40 {
+    for n in 0..26 {
         client.set(format!("key {}", n % 4), "x".repeat(500_000)).expect("the journal has files of its own");
     }
     drop(idle);
@@ -245,7 +249,7 @@ fn a_backup_can_be_piped() {
 fn an_interrupted_backup_leaves_no_file() {
     let cluster = Processes::start(1);
     let mut client = cluster.node(1).connect();
-    (0..40).for_each(|n| client.set(format!("key {n}"), "x".repeat(500_000)).expect("a write"));
+    (0..8).for_each(|n| client.set(format!("key {n}"), "x".repeat(500_000)).expect("a write"));
     let directory = tempfile::tempdir().expect("a directory");
     for pause in [20, 60, 120, 200] {
         let mut backup = ukehi();

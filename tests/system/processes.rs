@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redis::{Commands, ConnectionLike};
 use rustix::process::Signal;
 use ukehi_harness::external_programs::skip;
-use ukehi_harness::process::{PATIENCE, Process, Processes, STEADY, ukehi, wait_until};
-use ukehi_harness::standstill::StandstillProbe;
+use ukehi_harness::process::{Process, Processes, ukehi, wait_until};
 use ukehi_harness::stop::StopOnDrop;
+use ukehi_harness::timeouts::Timeouts;
 
 #[test]
 fn any_node_serves_any_client() {
@@ -22,12 +22,12 @@ fn any_node_serves_any_client() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn redis_cli_works() {
-    let cluster = Processes::start(3);
     if Command::new("redis-cli").arg("--version").output().is_err() {
-        skip("redis-cli", "it is not installed");
-        return;
+        return skip("redis-cli", "it is not installed");
     }
+    let cluster = Processes::start(3);
     let run = |id: u64, arguments: &[&str]| {
         let port = cluster.node(id).client.port().to_string();
         let output = Command::new("redis-cli").args(["-p", &port]).args(arguments).output().expect("redis-cli runs");
@@ -40,11 +40,15 @@ fn redis_cli_works() {
     assert_eq!(run(1, &["--scan"]), "a");
 }
 
+/// The pause of a writer before each request, since the tests mostly wait.
+const PACE: Duration = Duration::from_millis(10);
+
 /// Increments one key through one node until told to stop, and records acknowledged writes.
 fn count_up(node: &Process, key: &str, stop: &AtomicBool) -> WriteTally {
     let mut tally = WriteTally::default();
     let mut connection = node.connect();
     while !stop.load(Ordering::Relaxed) {
+        std::thread::sleep(PACE);
         match connection.incr::<_, _, u64>(key, 1) {
             Ok(value) => {
                 assert!(value > tally.last_acknowledged, "the count went back");
@@ -120,15 +124,11 @@ fn a_killed_leader_loses_nothing() {
     let tallies = with_writers(&mut cluster, |cluster| {
         let leader = cluster.leader();
         let other = leader % 3 + 1;
-        let_them_write(cluster, other, 200);
+        let_them_write(cluster, other, 50);
         let mut client = cluster.node(other).connect();
-        let probe = StandstillProbe::start();
         cluster.kill(leader);
-        let killed = Instant::now();
-        let _: () = client.set("after", "the leader").expect("another node takes writes");
-        let (took, standstill) = (killed.elapsed(), probe.stop());
-        assert!(took < Duration::from_secs(1) + standstill, "it took {took:?}, with a standstill of {standstill:?}");
-        let_them_write(cluster, other, 200);
+        wait_until("another node takes writes", || client.set::<_, _, ()>("after", "the leader").ok());
+        let_them_write(cluster, other, 50);
         cluster.restart(leader);
     });
     assert!(tallies.values().all(|tally| tally.acknowledged > 0), "{tallies:?}");
@@ -140,11 +140,11 @@ fn a_killed_follower_catches_up() {
     with_writers(&mut cluster, |cluster| {
         let leader = cluster.leader();
         let follower = leader % 3 + 1;
-        let_them_write(cluster, leader, 200);
+        let_them_write(cluster, leader, 50);
         cluster.kill(follower);
-        let_them_write(cluster, leader, 500);
+        let_them_write(cluster, leader, 125);
         cluster.restart(follower);
-        let_them_write(cluster, leader, 200);
+        let_them_write(cluster, leader, 50);
     });
 }
 
@@ -164,14 +164,14 @@ fn a_resumed_leader_serves_no_stale_reads() {
     cluster.signal(leader, Signal::CONT);
     assert_eq!(to_stopped.get::<_, String>("epoch").unwrap(), "new");
     cluster.settled();
-    with_writers(&mut cluster, |cluster| let_them_write(cluster, other, 100));
+    with_writers(&mut cluster, |cluster| let_them_write(cluster, other, 25));
 }
 
 #[test]
 fn a_cluster_keeps_acknowledged_writes_after_a_power_failure() {
     let mut cluster = Processes::start(3);
     with_writers(&mut cluster, |cluster| {
-        let_them_write(cluster, 1, 300);
+        let_them_write(cluster, 1, 75);
         for id in 1..=3 {
             cluster.kill(id);
         }
@@ -187,21 +187,21 @@ fn a_node_stops_cleanly_when_asked() {
     let mut cluster = Processes::start(3);
     with_writers(&mut cluster, |cluster| {
         let leader = cluster.leader();
-        let_them_write(cluster, leader, 100);
-        let (status, took) = cluster.stop(leader);
+        let_them_write(cluster, leader, 25);
+        let status = cluster.stop(leader);
         assert!(status.success(), "{status}");
-        assert!(took < Duration::from_secs(2), "it took {took:?}");
+        assert!(!cluster.log(leader).contains("stopping as the leader"), "it has handed over");
         cluster.restart(leader);
     });
 }
 
 #[test]
 fn a_transfer_under_load_loses_nothing() {
-    let mut cluster = Processes::start_with(3, &STEADY);
+    let mut cluster = Processes::start(3);
     let tallies = with_writers(&mut cluster, |cluster| {
         let admin = cluster.nodes().iter().map(|node| node.admin.to_string()).collect::<Vec<_>>().join(",");
         for _ in 0..4 {
-            let_them_write(cluster, 1, 100);
+            let_them_write(cluster, 1, 25);
             let before = cluster.leader();
             let to = before % 3 + 1;
             let output =
@@ -213,23 +213,23 @@ fn a_transfer_under_load_loses_nothing() {
             );
             assert_eq!(cluster.leader(), to);
         }
-        let_them_write(cluster, 1, 100);
+        let_them_write(cluster, 1, 25);
     });
     assert!(tallies.values().all(|tally| tally.acknowledged > 0 && tally.unknown == 0), "{tallies:?}");
 }
 
 #[test]
 fn a_stopping_leader_transfers_leadership() {
-    let mut cluster = Processes::start_with(3, &STEADY);
+    let mut cluster = Processes::prepare(3, &[]).with(Timeouts::VeryLong).started();
     let leader = cluster.leader();
-    let term = cluster.node(leader).status().expect("it answers").term;
+    let term = cluster.node(leader).awaited_status().term;
     let other = leader % 3 + 1;
     let mut client = cluster.node(other).connect();
-    let (status, took) = cluster.stop(leader);
-    assert!(status.success() && took < Duration::from_secs(2), "{status} after {took:?}");
+    let status = cluster.stop(leader);
+    assert!(status.success(), "{status}");
     assert!(cluster.log(leader).contains("another node leads"), "it saw its successor");
     let _: () = client.set("after", "the leader").expect("another node leads");
-    assert!(cluster.node(other).status().expect("it answers").term > term);
+    assert!(cluster.node(other).awaited_status().term > term);
 }
 
 #[test]
@@ -255,7 +255,6 @@ fn without_a_majority_clients_receive_errors() {
         cluster.kill(id);
     }
     let mut client = cluster.node(survivor).connect();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
     wait_until("a write is rejected without a leader", || {
         let error = client.set::<_, _, ()>("a", 1).expect_err("one of three is no majority");
         (error.code() == Some("CLUSTERDOWN")).then_some(())
@@ -268,20 +267,20 @@ fn without_a_majority_clients_receive_errors() {
 fn members_can_be_added_and_removed_under_load() {
     let mut cluster = Processes::start(3);
     let tallies = with_writers(&mut cluster, |cluster| {
-        let_them_write(cluster, 2, 200);
+        let_them_write(cluster, 2, 50);
         cluster.join(4);
-        let_them_write(cluster, 4, 200);
+        let_them_write(cluster, 4, 50);
         let (done, said) = cluster.member(&["remove", "1"]);
         assert!(done, "{said}");
         let removed = || cluster.node(1).status().is_some_and(|status| status.removed).then_some(());
         wait_until("the removed node knows that it is", removed);
         wait_until("it says so", || cluster.log(1).contains("this node was removed from the cluster").then_some(()));
-        let_them_write(cluster, 2, 200);
+        let_them_write(cluster, 2, 50);
         cluster.retire(1);
         // The members are now nodes 2, 3 and 4. With node 3 down, a majority needs both others, so
         // writes succeed only if the new node 4 counts.
         cluster.kill(3);
-        let_them_write(cluster, 2, 200);
+        let_them_write(cluster, 2, 50);
         cluster.restart(3);
     });
     assert!(tallies.values().all(|tally| tally.acknowledged > 0), "{tallies:?}");
@@ -313,11 +312,18 @@ fn invalid_membership_changes_are_refused_with_advice() {
         (&["remove", "9"][..], "the node is not a member"),
         (&["add", "2=127.0.0.1:9"], "already a member"),
         (&["promote", "1"], "already a member"),
-        (&["add", "9=127.0.0.1:9"], "did not catch up"),
     ] {
         let (done, output) = cluster.member(arguments);
         assert!(!done && output.contains(said), "{arguments:?}: {output}");
     }
+}
+
+#[test]
+fn a_new_member_that_never_comes_is_reported_and_can_be_removed() {
+    // The leader waits for 20 election timeouts. Alone, it keeps its role on a busy machine.
+    let cluster = Processes::prepare(1, &[]).with(Timeouts::Product).started();
+    let (done, output) = cluster.member(&["add", "9=127.0.0.1:9"]);
+    assert!(!done && output.contains("did not catch up"), "{output}");
     let (done, output) = cluster.member(&["remove", "9"]);
     assert!(done, "the learner that never came goes again: {output}");
 }

@@ -1,13 +1,12 @@
 //! Runs the commands of the README, and compares their output.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use ukehi_harness::built;
-use ukehi_harness::process::ukehi;
+use ukehi_harness::process::{free_ports, ukehi, wait_until};
+use ukehi_harness::timeouts::Timeouts;
 
 const README: &str = include_str!("../../README.md");
 
@@ -23,11 +22,7 @@ struct ReadmeShell {
 
 impl ReadmeShell {
     fn new() -> Self {
-        // Nothing listens on these ports for long stretches, so they are from a range that neither
-        // the system nor other tests use.
-        let free = || (0..1000).find_map(|_| TcpListener::bind(("127.0.0.1", fastrand::u16(9200..10_000))).ok());
-        let sockets = [(); 4].map(|()| free().expect("a port"));
-        let [client, admin, listen, http] = sockets.map(|socket| socket.local_addr().expect("it has an address"));
+        let [client, admin, listen, http] = free_ports();
         Self { dir: tempfile::tempdir().expect("a directory"), client, admin, listen, http, started: Vec::new() }
     }
 
@@ -84,12 +79,9 @@ impl ReadmeShell {
         {
             command.env(variable, address.to_string());
         }
+        command.args(Timeouts::default().flags());
         self.started.push(command.spawn().expect("it runs"));
-        let patience = Instant::now() + Duration::from_secs(60);
-        while TcpStream::connect(self.client).is_err() {
-            assert!(Instant::now() < patience, "the node does not listen");
-            sleep(Duration::from_millis(20));
-        }
+        wait_until("the node is ready", || ureq::get(format!("http://{}/readyz", self.admin)).call().ok());
     }
 
     /// Replaces redis-cli, which may not be installed.

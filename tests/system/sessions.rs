@@ -26,9 +26,9 @@ fn counters_stay_exact_when_leaders_fail() {
         let clients: Vec<_> = (0..6).map(count).collect();
         for _ in 0..3 {
             let leader = cluster.leader();
-            wait_for_more(&done, 300);
+            wait_for_more(&done, 60);
             cluster.kill(leader);
-            wait_for_more(&done, 300);
+            wait_for_more(&done, 60);
             cluster.restart(leader);
         }
         drop(stopping);
@@ -110,7 +110,7 @@ fn a_session_continues_at_another_node_and_after_restarts() {
     for id in 1..=3 {
         cluster.restart(id);
     }
-    cluster.leader();
+    (1..=3).for_each(|id| cluster.ready(id));
     let mut client = resumed(cluster.node(3), 4);
     assert_eq!([incr(&mut client), incr(&mut client)], [Ok(4), Ok(5)]);
     let _: () = self::session(&mut client, &["CLOSE"]).unwrap();
@@ -123,7 +123,7 @@ fn a_session_continues_at_another_node_and_after_restarts() {
 fn a_session_expires_after_its_timeout() {
     let cluster = Processes::start(1);
     let mut client = cluster.node(1).connect();
-    let short: u64 = session(&mut client, &["OPEN", "TIMEOUT", "1000"]).unwrap();
+    let short: u64 = session(&mut client, &["OPEN", "TIMEOUT", "5000"]).unwrap();
     assert_eq!(incr(&mut client), Ok(1));
     // Sessions expire by the log's time, which only advances with entries of sessions. So another
     // session has to write.

@@ -7,6 +7,7 @@ use amaters_cluster::log::{ApplyResult, RestoreError, SnapshotData, StateMachine
 use amaters_cluster::{EngineKind, MemoryNetwork, NodeState, RaftConfig, RaftError, RaftNode};
 use amaters_cluster_core::{Committed, NodeId, StateDigest};
 use ukehi_harness::process::wait_until;
+use ukehi_harness::timeouts::Timeouts;
 
 /// A state machine that adds numbers. A test can make it add some of them wrongly.
 struct FaultySum {
@@ -73,7 +74,8 @@ fn start(voters: &[u64], engine: fn() -> Option<EngineKind>) -> Vec<TestNode> {
     let start = |id: u64| {
         let (network, errors) = (network.clone(), Arc::new(AtomicU64::new(0)));
         let told = Arc::clone(&errors);
-        let mut builder = RaftNode::builder(RaftConfig::new(id, voters.to_vec()))
+        // States are compared once in 16 election timeouts.
+        let mut builder = RaftNode::builder(Timeouts::Product.apply(RaftConfig::new(id, voters.to_vec())))
             .state_machine(move || FaultySum { sum: 0, captured: 0, errors: Arc::clone(&told) })
             .network(move |inlet| Ok(network.join(NodeId(id), inlet)));
         if let Some(engine) = engine() {

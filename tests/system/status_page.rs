@@ -5,16 +5,17 @@ use std::process::{Command, Stdio};
 
 use ukehi_harness::external_programs::{ExternalPrograms, skip};
 use ukehi_harness::load::{LoadSize, RunningWriters};
-use ukehi_harness::process::{Processes, STEADY};
+use ukehi_harness::process::Processes;
 
 #[test]
+#[ignore = "needs Node.js, npm and Chromium"]
 fn the_page_shows_a_failed_leader_and_a_restored_disk() {
     let external_programs = ExternalPrograms::copy("browser", "package.json");
     let chromium = || Command::new("chromium").arg("--version").output().map_err(|error| format!("chromium: {error}"));
     if let Err(reason) = external_programs.install_npm().and_then(|()| chromium()) {
         return skip("the page of a node", &reason);
     }
-    let mut cluster = Processes::start_with(3, &STEADY);
+    let mut cluster = Processes::start(3);
     let (first, watched) = (cluster.leader(), cluster.nodes().iter().map(|node| node.id));
     let watched = watched.filter(|id| *id != first).min().expect("there are three");
     let load = RunningWriters::start(cluster.nodes(), LoadSize { writers: 2, keys: 100, value: 100 });

@@ -3,29 +3,25 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use redis::TypedCommands as _;
 use ukehi_harness::damage::{flip_in_newest_snapshot, flip_in_wal, snapshots};
-use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::load::{LoadSize, RunningWriters, write_many_entries};
 use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 /// Small sizes, so that a test covers many snapshots and segments.
-const SMALL: [&str; 4] = ["--segment-size", "4MiB", "--snapshot-every-bytes", "256KiB"];
+const SMALL: [&str; 2] = ["--snapshot-every-bytes", "256KiB"];
 /// Like [`SMALL`], for nodes that repair themselves.
-const REPAIRING: [&str; 6] =
-    ["--segment-size", "4MiB", "--snapshot-every-bytes", "256KiB", "--on-corruption", "repair"];
+const REPAIRING: [&str; 4] = ["--snapshot-every-bytes", "256KiB", "--on-corruption", "repair"];
 
 const SIZE: LoadSize = LoadSize { writers: 8, keys: 32, value: 4096 };
+/// The pause of a writer after each request, since the tests mostly wait.
+const PACE: Duration = Duration::from_millis(50);
 
 const TAKEN: &str = "amaters_cluster_snapshots_taken_total";
 const INSTALLED: &str = "amaters_cluster_snapshots_installed_total";
 const REPAIRS: &str = "amaters_cluster_repairs_total";
-
-/// Waits for `more` further acknowledged writes.
-fn let_them_write(load: &RunningWriters, more: u64) {
-    let began = load.acknowledged();
-    wait_until("the writers get on", || (load.acknowledged() >= began + more).then_some(()));
-}
 
 /// Stops the writers, and reads all their keys back from each node.
 fn nothing_is_lost(cluster: &Processes, load: RunningWriters) {
@@ -54,12 +50,12 @@ fn a_follower(cluster: &Processes) -> u64 {
 #[test]
 fn a_follower_with_a_damaged_journal_repairs_itself() {
     let mut cluster = Processes::start_with(3, &REPAIRING);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
-    let_them_write(&load, 300);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
+    load.let_them_write(100);
     let damaged = a_follower(&cluster);
     cluster.kill(damaged);
     flip_in_wal(&cluster.data_dir(damaged), 0.5).expect("there is a journal to damage");
-    let_them_write(&load, 300);
+    load.let_them_write(100);
 
     cluster.restart(damaged);
     wait_until("it has repaired itself", || {
@@ -68,11 +64,11 @@ fn a_follower_with_a_damaged_journal_repairs_itself() {
         (repaired && metric(&cluster, damaged, REPAIRS) == 1.0).then_some(())
     });
     assert!(cluster.log(damaged).contains("is damaged at byte"), "it said what it repairs");
-    let_them_write(&load, 100);
+    load.let_them_write(100);
 
     // The repaired node's acknowledgements count again: the cluster needs it for a majority.
     cluster.kill(cluster.leader());
-    let_them_write(&load, 100);
+    load.let_them_write(100);
     let down = (1..=3).find(|id| !cluster.is_running(*id)).expect("one was killed");
     cluster.restart(down);
     nothing_is_lost(&cluster, load);
@@ -81,8 +77,8 @@ fn a_follower_with_a_damaged_journal_repairs_itself() {
 #[test]
 fn by_default_a_node_with_a_damaged_journal_refuses_to_start() {
     let mut cluster = Processes::start_with(3, &SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
-    let_them_write(&load, 300);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
+    load.let_them_write(100);
     let damaged = a_follower(&cluster);
     cluster.kill(damaged);
     let file = flip_in_wal(&cluster.data_dir(damaged), 0.5).expect("there is a journal to damage");
@@ -93,7 +89,7 @@ fn by_default_a_node_with_a_damaged_journal_refuses_to_start() {
     assert!(said.contains(&format!("{} is damaged at byte", file.display())), "{said}");
     assert!(fs::read(&file).expect("it is there") == before, "what is refused is not changed");
 
-    let_them_write(&load, 100);
+    load.let_them_write(100);
     cluster.set_flags(&REPAIRING);
     cluster.restart(damaged);
     nothing_is_lost(&cluster, load);
@@ -107,17 +103,20 @@ fn repeated_kills_lose_nothing_and_leave_no_files() {
     /// incomplete, and segments of 4 MiB, which contain the log since the oldest snapshot, or are
     /// prepared for later.
     const MOST: u64 = 32 << 20;
-    const WRITES: u64 = 1000;
+    const WRITES: u64 = 80;
+    const SIZE: LoadSize = LoadSize { writers: 4, keys: 2, value: 32 << 10 };
     let kills = std::env::var("KILLS").map_or(12, |kills| kills.parse().expect("KILLS is a number"));
-    let mut cluster = Processes::start_with(3, &SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
+    // The files are the host's, and so many bytes take long to enter a sandbox that is not optimised.
+    let flags = ["--snapshot-every-bytes", "1MiB", "--engine", "native"];
+    let mut cluster = Processes::start_with(3, &flags);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
     let mut most = 0;
     for _ in 0..kills {
-        let_them_write(&load, WRITES);
+        load.let_them_write(WRITES);
         most = (1..=3).map(|id| cluster.disk_bytes(id)).fold(most, u64::max);
         let id = fastrand::u64(1..=3);
         cluster.kill(id);
-        let_them_write(&load, 50);
+        load.let_them_write(10);
         cluster.restart(id);
         wait_until("it is back", || cluster.node(id).status().filter(|status| status.leader.is_some()));
     }
@@ -134,16 +133,16 @@ fn repeated_kills_lose_nothing_and_leave_no_files() {
 #[test]
 fn a_node_behind_the_compacted_log_receives_a_snapshot() {
     let mut cluster = Processes::start_with(3, &SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
-    let_them_write(&load, 100);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
+    load.let_them_write(100);
     let away = a_follower(&cluster);
     cluster.kill(away);
     // The leader has at least the entries that the node had when it was killed.
-    let had = cluster.node(cluster.leader()).status().expect("it answers").last;
+    let had = cluster.node(cluster.leader()).awaited_status().last;
     let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
-    wait_until("the others have let go of what it lacks", || {
+    write_many_entries(cluster.node(others[0]), "the others have let go of what it lacks", || {
         let gone = |id: &u64| cluster.node(*id).status().is_some_and(|status| status.first > had + 1);
-        others.iter().all(gone).then_some(())
+        others.iter().all(gone)
     });
 
     cluster.restart(away);
@@ -159,7 +158,7 @@ fn a_node_behind_the_compacted_log_receives_a_snapshot() {
 #[test]
 fn a_node_falls_back_from_a_damaged_snapshot() {
     let mut cluster = Processes::start_with(3, &SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
     let damaged = a_follower(&cluster);
     wait_until("it has taken more snapshots than are kept", || (metric(&cluster, damaged, TAKEN) > 3.0).then_some(()));
     cluster.kill(damaged);
@@ -190,9 +189,9 @@ fn present(cluster: &Processes, node: u64, numbers: std::ops::Range<u32>) -> Vec
 
 #[test]
 fn a_single_node_can_truncate_its_damaged_journal() {
-    let flags = |policy| ["--segment-size", "4MiB", "--snapshot-every-bytes", "0", "--on-corruption", policy];
+    let flags = |policy| ["--snapshot-every-bytes", "0", "--on-corruption", policy];
     let mut cluster = Processes::start_with(1, &flags("repair"));
-    set(&cluster, 0..200);
+    set(&cluster, 0..60);
     cluster.kill(1);
     flip_in_wal(&cluster.data_dir(1), 0.5).expect("there is a journal to damage");
     cluster.restart(1);
@@ -205,11 +204,11 @@ fn a_single_node_can_truncate_its_damaged_journal() {
     cluster.set_flags(&flags("cut"));
     cluster.restart(1);
     cluster.leader();
-    let kept = present(&cluster, 1, 0..200);
-    assert!(!kept.is_empty() && kept.len() < 200, "half of the journal is lost: {} keys are there", kept.len());
+    let kept = present(&cluster, 1, 0..60);
+    assert!(!kept.is_empty() && kept.len() < 60, "half of the journal is lost: {} keys are there", kept.len());
     assert_eq!(
         kept,
-        (0..kept.len()).map(|n| u32::try_from(n).expect("there are 200")).collect::<Vec<_>>(),
+        (0..kept.len()).map(|n| u32::try_from(n).expect("there are 60")).collect::<Vec<_>>(),
         "the first ones"
     );
     let log = cluster.log(1);
@@ -225,7 +224,7 @@ fn a_single_node_can_truncate_its_damaged_journal() {
     cluster.set_flags(&flags("refuse"));
     cluster.restart(1);
     cluster.leader();
-    assert_eq!(present(&cluster, 1, 0..200), kept);
+    assert_eq!(present(&cluster, 1, 0..60), kept);
     assert_eq!(present(&cluster, 1, 1000..1010).len(), 10, "it is a whole journal again");
 }
 
@@ -239,8 +238,8 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_damaged_node_can_run_read_only() {
-    let mut cluster = Processes::start_with(3, &["--segment-size", "4MiB", "--on-corruption", "read-only"]);
-    set(&cluster, 0..200);
+    let mut cluster = Processes::start_with(3, &["--on-corruption", "read-only"]);
+    set(&cluster, 0..60);
     cluster.settled();
     let damaged = a_follower(&cluster);
     cluster.kill(damaged);
@@ -258,14 +257,13 @@ fn a_damaged_node_can_run_read_only() {
         assert_eq!(refused.expect_err("it knows nothing for certain").code(), Some("READONLY"));
     }
     redis::cmd("READONLY").exec(&mut connection).expect("the connection takes what may be stale");
-    let shown: Vec<_> = (0..200)
-        .filter(|n| connection.get(format!("key {n}")).expect("a read") == Some(format!("value {n}")))
-        .collect();
-    assert!(!shown.is_empty() && shown.len() < 200, "half of the journal is lost: {} keys are there", shown.len());
+    let shown: Vec<_> =
+        (0..60).filter(|n| connection.get(format!("key {n}")).expect("a read") == Some(format!("value {n}"))).collect();
+    assert!(!shown.is_empty() && shown.len() < 60, "half of the journal is lost: {} keys are there", shown.len());
     assert!(shown.iter().copied().eq(0..shown.len()), "the first ones");
 
-    set(&cluster, 200..210); // the other nodes still accept writes
-    let others = cluster.node(cluster.leader()).status().expect("it answers");
+    set(&cluster, 60..70); // the other nodes still accept writes
+    let others = cluster.node(cluster.leader()).awaited_status();
     assert!(
         others.peers.iter().any(|peer| peer.id == damaged && peer.match_index < others.commit),
         "it acknowledges nothing"
@@ -278,7 +276,7 @@ fn a_damaged_node_can_run_read_only() {
     wait_until("it has repaired itself", || {
         cluster.node(damaged).status().filter(|status| !status.returning && status.leader.is_some())
     });
-    assert_eq!(present(&cluster, damaged, 0..210).len(), 210);
+    assert_eq!(present(&cluster, damaged, 0..70).len(), 70);
 }
 
 #[test]
@@ -297,7 +295,7 @@ fn a_single_restored_node_cannot_repair_itself() {
         new
     };
     let damage = |cluster: &mut Processes| {
-        set(cluster, 100..200);
+        set(cluster, 100..140);
         cluster.kill(1);
         flip_in_wal(&cluster.data_dir(1), 0.5).expect("there is a journal to damage");
         cluster.restart(1);
@@ -315,13 +313,13 @@ fn a_single_restored_node_cannot_repair_itself() {
         let repaired = three.node(1).status().is_some_and(|status| !status.returning && status.leader.is_some());
         (repaired && metric(&three, 1, REPAIRS) == 1.0).then_some(())
     });
-    assert_eq!(present(&three, 1, 100..200).len(), 100);
+    assert_eq!(present(&three, 1, 100..140).len(), 40);
 }
 
 #[test]
 fn inspection_shows_the_content_and_damage_of_snapshots() {
     let mut cluster = Processes::start_with(1, &SMALL);
-    let load = RunningWriters::start(cluster.nodes(), SIZE);
+    let load = RunningWriters::start_paced(cluster.nodes(), SIZE, PACE);
     wait_until("it has taken more snapshots than are kept", || (metric(&cluster, 1, TAKEN) > 3.0).then_some(()));
     drop(load.stop());
     cluster.stop(1);

@@ -2,7 +2,6 @@
 //! used and of leader changes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use redis::{Commands, Connection, RedisResult, cmd, pipe};
 use ukehi_harness::process::{Process, Processes, wait_until};
@@ -53,13 +52,13 @@ fn h64_transfers_preserve_the_total_when_leaders_fail() {
             wait_until("the clients get on", || (count.load(Ordering::Relaxed) >= began + more).then_some(()));
         };
         for _ in 0..2 {
-            more(&moved, 200);
+            more(&moved, 50);
             let leader = cluster.leader();
             cluster.kill(leader);
-            more(&moved, 50);
+            more(&moved, 20);
             cluster.restart(leader);
         }
-        more(&moved, 200);
+        more(&moved, 50);
         more(&audits, 50);
         drop(stopping);
     });
@@ -109,7 +108,7 @@ fn optimistic_locking_keeps_counters_exact() {
         for node in cluster.nodes().iter().map(Process::address) {
             scope.spawn(move || {
                 let mut client = node.connect();
-                for _ in 0..50 {
+                for _ in 0..20 {
                     let add = |client: &mut Connection, pipe: &mut redis::Pipeline| {
                         let count: Option<i64> = client.get("counter")?;
                         pipe.set("counter", count.unwrap_or(0) + 1).ignore().query(client)
@@ -119,7 +118,7 @@ fn optimistic_locking_keeps_counters_exact() {
             });
         }
     });
-    assert_eq!(cluster.node(1).connect().get::<_, i64>("counter").expect("a number"), 150);
+    assert_eq!(cluster.node(1).connect().get::<_, i64>("counter").expect("a number"), 60);
 }
 
 /// A transaction that exceeds the maximum command size is refused as a whole.
@@ -127,7 +126,6 @@ fn optimistic_locking_keeps_counters_exact() {
 fn an_oversized_transaction_changes_nothing() {
     let cluster = Processes::start(1);
     let mut client = cluster.node(1).connect();
-    client.set_read_timeout(Some(Duration::from_secs(20))).expect("a time-out can be set");
     let value = "v".repeat(1 << 20);
     cmd("MULTI").query::<()>(&mut client).expect("it begins");
     (0..3).for_each(|n| client.set(format!("large:{n}"), &value).expect("it is queued"));

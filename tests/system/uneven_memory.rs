@@ -1,21 +1,22 @@
 //! Real processes with different amounts of memory, and one that gets less than its log needs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use redis::TypedCommands as _;
 use ukehi_harness::process::{PATIENCE, Process, Processes, wait_until};
+use ukehi_harness::timeouts::Timeouts;
 
 const MB: usize = 1_000_000;
 
 /// More than so many values must be written: well over the memory of the small node.
 const WRITES: u64 = 100;
 
-/// Writes large values through these nodes for some time, and on a slow machine until they are
-/// enough. Returns how many were acknowledged.
-fn write(nodes: &[&Process], time: Duration) -> u64 {
+/// Writes large values through these nodes until they are enough. Returns how many were
+/// acknowledged.
+fn write(nodes: &[&Process]) -> u64 {
     let (began, done) = (Instant::now(), AtomicU64::new(0));
-    let goes_on = || began.elapsed() < if done.load(Ordering::Relaxed) > WRITES { time } else { time + 3 * PATIENCE };
+    let goes_on = || done.load(Ordering::Relaxed) <= WRITES && began.elapsed() < 10 * PATIENCE;
     std::thread::scope(|scope| {
         for writer in 0..6 {
             let (goes_on, done) = (&goes_on, &done);
@@ -42,7 +43,7 @@ fn a_follower_with_less_memory_than_the_leader_keeps_running() {
     cluster.set_flags(&["--memory-limit", "64MiB"]);
     cluster.restart(3);
     (1..=3).for_each(|id| cluster.ready(id));
-    let written = write(&[cluster.node(1), cluster.node(2)], Duration::from_secs(20));
+    let written = write(&[cluster.node(1), cluster.node(2)]);
     println!("{written} MB were written");
     assert!(written > WRITES, "{written} MB");
     assert!(cluster.is_running(3), "{}", cluster.log(3));
@@ -56,21 +57,19 @@ fn a_follower_with_less_memory_than_the_leader_keeps_running() {
 
 #[test]
 fn a_node_reports_how_much_memory_its_log_needs_to_start() {
-    let mut cluster = Processes::prepare(1, &["--snapshot-every-bytes", "1GiB"]);
+    let mut cluster = Processes::prepare(1, &["--snapshot-every-bytes", "1GiB"]).with(Timeouts::VeryLong);
     cluster.restart(1);
     cluster.ready(1);
     let mut client = cluster.node(1).connect();
     let value = vec![b'x'; MB];
     (0..80).for_each(|number| client.set(format!("{}", number % 10), &value).expect("it is written"));
-    let needed = cluster.node(1).status().expect("it answers").memory_needed >> 20;
+    let needed = cluster.node(1).awaited_status().memory_needed >> 20;
     assert!((153..160).contains(&needed), "{needed} MiB");
     cluster.stop(1);
 
     cluster.set_flags(&["--snapshot-every-bytes", "1GiB", "--memory-limit", "64MiB"]);
     cluster.restart(1);
-    let began = Instant::now();
     assert_eq!(cluster.ended(1).code(), Some(3), "{}", cluster.log(1));
-    println!("it ended after {:?}", began.elapsed());
     let log = cluster.log(1);
     let advice = log.split("start the node with --memory-limit ").nth(1).expect(&log);
     let limit = advice.split_whitespace().next().expect("a figure").to_owned();

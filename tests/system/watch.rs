@@ -1,13 +1,8 @@
 //! Watching keys with real processes: no change is missed when nodes fail.
 
-use std::time::Duration;
-
 use redis::Commands as _;
 use ukehi::client::{ClientError, Watch};
-use ukehi_harness::process::{Processes, wait_until};
-
-/// Longer than the nodes need to elect a leader on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use ukehi_harness::process::{PATIENCE, Processes, wait_until};
 
 /// One client watches while another writes, and each node in turn is killed and restarted.
 #[test]
@@ -15,7 +10,7 @@ fn a_watcher_receives_every_change_once_and_in_order() {
     let mut cluster = Processes::start(3);
     let nodes: Vec<_> = cluster.nodes().iter().map(|node| node.client).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("there are threads");
-    let open = Watch::open(nodes, &[b"PREFIX", b"job:"], None, PATIENCE);
+    let open = Watch::open(nodes, &[b"PREFIX", b"job:"], None, 2 * PATIENCE);
     let mut watch = runtime.block_on(open).expect("the cluster is well");
     let watching = std::thread::spawn(move || {
         let mut seen = Vec::new();

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Once;
 
 use crate::built::component;
-use crate::process::{PATIENCE, Processes, free_ports, said, ukehi};
+use crate::process::{PATIENCE, Processes, said, ukehi};
+use crate::timeouts::Timeouts;
 
 /// Nodes that each have a port for apps.
 pub struct AppCluster {
@@ -25,6 +27,13 @@ impl AppCluster {
 
     /// Like [`AppCluster::start`], with nodes that have further settings.
     pub fn start_prepared(nodes: Processes) -> Self {
+        // Nodes find the probe in wasmtime's cache then, and don't all compile it at the same time.
+        static WARM: Once = Once::new();
+        WARM.call_once(|| _ = Self::launch(Processes::prepare(1, &[])).deploy("probe", &[]));
+        Self::launch(nodes)
+    }
+
+    fn launch(nodes: Processes) -> Self {
         let ids: Vec<_> = nodes.nodes().iter().map(|node| node.id).collect();
         let mut cluster = Self { nodes, ports: BTreeMap::new(), credentials: Vec::new() };
         ids.iter().for_each(|id| cluster.restart(*id));
@@ -34,7 +43,7 @@ impl AppCluster {
 
     /// Gives the next node that starts the port of this one.
     pub fn use_port_of(&mut self, id: u64) {
-        let port = self.ports.entry(id).or_insert_with(|| free_ports::<1>()[0]).to_string();
+        let port = self.ports.entry(id).or_insert_with(|| self.nodes.free_port()).to_string();
         self.nodes.set_flags(&["--http", &port]);
     }
 
@@ -76,10 +85,13 @@ impl AppCluster {
         assert!(!done && words.contains(expected), "{arguments:?}: {words}");
     }
 
-    /// Deploys the probe under a name.
+    /// Deploys the probe under a name. In tests, its requests have a long time limit unless the
+    /// flags set one.
     #[track_caller]
     pub fn deploy(&self, name: &str, flags: &[&str]) -> String {
-        self.app(&[&["deploy", text(&component("app-probe")), "--name", name], flags].concat())
+        let has_limit = flags.contains(&"--timeout") || self.nodes.timeouts() == Timeouts::Product;
+        let limit: &[&str] = if has_limit { &[] } else { &["--timeout", "60s"] };
+        self.app(&[&["deploy", text(&component("app-probe")), "--name", name], flags, limit].concat())
     }
 
     /// A value as a Redis client reads it.

@@ -3,22 +3,33 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use ukehi::client::{Client, Reply};
 
 use crate::pooled_client::PooledClient;
-use crate::process::{PATIENCE, Process};
-use crate::standstill::StandstillProbe;
+use crate::process::{PATIENCE, Process, wait_until};
 
 /// Running clients. Every fourth one is the program's own client with a session; the others behave
 /// like most libraries.
 pub struct CountingClients {
-    stop: Arc<AtomicBool>,
+    shared: Arc<Shared>,
     counting_clients: Vec<JoinHandle<ClientReport>>,
-    probe: StandstillProbe,
+}
+
+#[derive(Default)]
+struct Shared {
+    stop: AtomicBool,
+    acknowledged: AtomicU64,
+}
+
+/// The clients of a test that has failed must not burden the others.
+impl Drop for CountingClients {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+    }
 }
 
 /// The observations of all clients.
@@ -30,52 +41,53 @@ pub struct ClientReport {
     pub longest_pause: Duration,
     /// Errors and wrong counts.
     pub errors: Vec<String>,
-    /// The longest time that the machine itself was unresponsive, measured by writing a few bytes
-    /// to its disk.
-    pub standstill: Duration,
 }
 
 impl CountingClients {
     /// Starts clients, spread over the nodes. Each one increments a key of its own in a closed
     /// loop.
     pub fn start(nodes: &[Process], count: usize) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
+        let shared = Arc::new(Shared::default());
+        let patience = nodes.iter().map(|node| node.patience).max().expect("there is a node");
         let nodes: Vec<SocketAddr> = nodes.iter().map(|node| node.client).collect();
         let caller = |number: usize| {
-            let (nodes, stop, key) = (nodes.clone(), Arc::clone(&stop), format!("caller-{number}"));
+            let (nodes, shared, key) = (nodes.clone(), Arc::clone(&shared), format!("caller-{number}"));
             thread::spawn(move || match number % 4 {
-                0 => count_with_session(nodes, &key, &stop),
+                0 => count_with_session(nodes, &key, &shared),
                 _ => {
-                    let mut client = PooledClient::new(nodes, number);
-                    count_up(&stop, || client.ask(&["INCR", &key]).map_err(|error| error.to_string()))
+                    let mut client = PooledClient::new(nodes, number, patience);
+                    count_up(&shared, || client.ask(&["INCR", &key]).map_err(|error| error.to_string()))
                 }
             })
         };
         let counting_clients = (0..count).map(caller).collect();
-        Self { counting_clients, stop, probe: StandstillProbe::start() }
+        Self { counting_clients, shared }
+    }
+
+    /// Waits for `more` further acknowledged writes.
+    pub fn let_them_write(&self, more: u64) {
+        let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
+        let goal = acknowledged() + more;
+        wait_until("the clients get on", || (acknowledged() >= goal).then_some(()));
     }
 
     /// Stops the clients, and returns their observations.
-    pub fn stop(self) -> ClientReport {
-        self.stop.store(true, Ordering::Relaxed);
-        let standstill = self.probe.stop();
-        self.counting_clients.into_iter().fold(
-            ClientReport { standstill, ..ClientReport::default() },
-            |mut all, caller| {
-                let one = caller.join().expect("a caller ends");
-                all.acknowledged += one.acknowledged;
-                all.longest_pause = all.longest_pause.max(one.longest_pause);
-                all.errors.extend(one.errors);
-                all
-            },
-        )
+    pub fn stop(mut self) -> ClientReport {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        self.counting_clients.drain(..).fold(ClientReport::default(), |mut all, caller| {
+            let one = caller.join().expect("a caller ends");
+            all.acknowledged += one.acknowledged;
+            all.longest_pause = all.longest_pause.max(one.longest_pause);
+            all.errors.extend(one.errors);
+            all
+        })
     }
 }
 
-fn count_with_session(nodes: Vec<SocketAddr>, key: &str, stop: &AtomicBool) -> ClientReport {
+fn count_with_session(nodes: Vec<SocketAddr>, key: &str, shared: &Shared) -> ClientReport {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut client = runtime.block_on(Client::open(nodes, PATIENCE)).expect("a session");
-    count_up(stop, || match runtime.block_on(client.write(&[b"INCR", key.as_bytes()])) {
+    count_up(shared, || match runtime.block_on(client.write(&[b"INCR", key.as_bytes()])) {
         Ok(Reply::Integer(count)) => Ok(count.to_string()),
         other => Err(format!("{other:?}")),
     })
@@ -83,9 +95,9 @@ fn count_with_session(nodes: Vec<SocketAddr>, key: &str, stop: &AtomicBool) -> C
 
 /// Increments a key until told to stop. After an error, the count may have two values, so it
 /// continues from the next answer.
-fn count_up(stop: &AtomicBool, mut count: impl FnMut() -> Result<String, String>) -> ClientReport {
+fn count_up(shared: &Shared, mut count: impl FnMut() -> Result<String, String>) -> ClientReport {
     let (mut report, mut last, mut answered) = (ClientReport::default(), None, None::<Instant>);
-    while !stop.load(Ordering::Relaxed) {
+    while !shared.stop.load(Ordering::Relaxed) {
         let counted = count().and_then(|text| text.parse::<u64>().map_err(|_| format!("{text} is no count")));
         match counted {
             Ok(count) => {
@@ -93,6 +105,7 @@ fn count_up(stop: &AtomicBool, mut count: impl FnMut() -> Result<String, String>
                     report.errors.push(format!("{count} came after {last}"));
                 }
                 report.acknowledged += 1;
+                shared.acknowledged.fetch_add(1, Ordering::Relaxed);
                 last = Some(count);
                 let now = Instant::now();
                 let pause = answered.replace(now).map_or(Duration::ZERO, |before| now - before);
@@ -109,12 +122,7 @@ fn count_up(stop: &AtomicBool, mut count: impl FnMut() -> Result<String, String>
 
 impl fmt::Display for ClientReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { acknowledged, longest_pause, errors, standstill } = self;
-        let (pause, standstill) = (longest_pause.as_millis(), standstill.as_millis());
-        let errors = errors.len();
-        write!(
-            f,
-            "{acknowledged} writes, {errors} errors, {pause} ms at most; the machine stood still for {standstill}"
-        )
+        let Self { acknowledged, longest_pause, errors } = self;
+        write!(f, "{acknowledged} writes, {} errors, {} ms at most", errors.len(), longest_pause.as_millis())
     }
 }

@@ -1,7 +1,10 @@
-//! Clients that request large answers, and their effect on others.
+//! Clients that request large answers or write large values, and their effect on others.
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::process::Process;
@@ -46,6 +49,50 @@ impl GreedyClients {
 
 fn name(number: usize) -> String {
     format!("greedy:{number}")
+}
+
+/// Clients that write large values in closed loops, until they are dropped.
+pub struct LargeWriters {
+    stop: Arc<AtomicBool>,
+    written: Arc<AtomicU64>,
+    writers: Vec<JoinHandle<()>>,
+}
+
+impl LargeWriters {
+    /// Starts `writers` clients, each of which overwrites a value of this many bytes.
+    pub fn start(node: &Process, writers: u64, bytes: usize) -> Self {
+        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let start = |writer| {
+            let (mut client, stop, written) = (node.connect(), Arc::clone(&stop), Arc::clone(&written));
+            let mut write = redis::cmd("SET");
+            write.arg(format!("large:{writer}")).arg(vec![b'x'; bytes]);
+            thread::spawn(move || {
+                while !stop.load(Ordering::Relaxed) {
+                    written.fetch_add(u64::from(write.exec(&mut client).is_ok()), Ordering::Relaxed);
+                }
+            })
+        };
+        let writers = (0..writers).map(start).collect();
+        Self { stop, written, writers }
+    }
+
+    /// The number of acknowledged writes so far.
+    pub fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for LargeWriters {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.writers.drain(..).for_each(|writer| _ = writer.join());
+    }
+}
+
+/// Writes a small value and reads it back. Panics if either fails.
+pub fn write_and_read(client: &mut redis::Connection, value: u64) {
+    redis::cmd("SET").arg("small").arg(value).exec(client).expect("a small write is carried out");
+    assert_eq!(redis::cmd("GET").arg("small").query(client), Ok(value));
 }
 
 /// The latencies of small requests, in ascending order.

@@ -1,6 +1,7 @@
 //! What the system tests and the benchmarks share.
 //!
 //! - [`process`]: clusters of real processes; [`certificates`] for them; [`apps`]: clusters that serve apps.
+//! - [`timeouts`] of nodes: long ones for tests, and those of the product for benchmarks.
 //! - [`built`]: the paths of programs and components.
 //! - [`load`]: clients that record acknowledged writes; [`counting_clients`]: clients that record
 //!   errors and pauses; [`pooled_client`]: clients with a connection pool; [`greedy`]: clients that
@@ -31,5 +32,5 @@ pub mod process;
 pub mod ram_disk;
 pub mod slow_disk;
 pub mod slow_link;
-pub mod standstill;
 pub mod stop;
+pub mod timeouts;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::process::Process;
+use crate::process::{Process, wait_for, wait_until};
 
 /// The time limit for a connection or a reply, after which a writer switches to another node.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -102,22 +102,47 @@ impl RunningWriters {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
+    /// Waits for `more` further acknowledged writes.
+    pub fn let_them_write(&self, more: u64) {
+        let goal = self.acknowledged() + more;
+        wait_until("the writers get on", || (self.acknowledged() >= goal).then_some(()));
+    }
+
     /// The number of answered reads so far.
     pub fn reads(&self) -> u64 {
         self.shared.reads.load(Ordering::Relaxed)
     }
 
     /// Stops the writers, and returns the expected values.
-    pub fn stop(self) -> ExpectedValues {
+    pub fn stop(mut self) -> ExpectedValues {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut all = ExpectedValues::default();
-        for writer in self.writers {
+        for writer in self.writers.drain(..) {
             let book = writer.join().expect("a writer ends");
             all.keys.extend(book.keys);
             all.wrong_reads.extend(book.wrong_reads);
         }
         all
     }
+}
+
+/// The writers of a test that has failed must not burden the others.
+impl Drop for RunningWriters {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Writes until `is_enough` holds, in the cheapest way to make nodes drop entries: they keep 10,000
+/// before their last snapshot, whatever their size.
+pub fn write_many_entries(node: &Process, what: &str, is_enough: impl Fn() -> bool) {
+    let (mut client, mut writes) = (node.connect(), redis::pipe());
+    (0..500).for_each(|_| _ = writes.cmd("SET").arg("filler").arg(1).ignore());
+    wait_for(10 * crate::process::PATIENCE, what, || {
+        // A write that fails is as good as none.
+        let _ = writes.exec(&mut client);
+        is_enough().then_some(())
+    });
 }
 
 impl ExpectedValues {

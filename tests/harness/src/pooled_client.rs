@@ -6,22 +6,21 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// The time limit for an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
-
 /// A client of several nodes, with one connection at a time.
 #[derive(Debug)]
 pub struct PooledClient {
     nodes: Vec<SocketAddr>,
     turn: usize,
+    /// The time limit for a connection or an answer.
+    patience: Duration,
     connection: Option<BufReader<TcpStream>>,
 }
 
 impl PooledClient {
     /// Creates a client that starts with the node at position `turn`.
     #[must_use]
-    pub fn new(nodes: Vec<SocketAddr>, turn: usize) -> Self {
-        Self { turn: turn % nodes.len(), nodes, connection: None }
+    pub fn new(nodes: Vec<SocketAddr>, turn: usize, patience: Duration) -> Self {
+        Self { turn: turn % nodes.len(), nodes, patience, connection: None }
     }
 
     /// Sends a request whose answer is a single line, and returns that without its type prefix.
@@ -53,10 +52,10 @@ impl PooledClient {
         let mut last = io::Error::from(ErrorKind::NotConnected);
         for _ in 0..self.nodes.len() {
             let node = self.nodes[self.turn];
-            match TcpStream::connect_timeout(&node, PATIENCE) {
+            match TcpStream::connect_timeout(&node, self.patience) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    stream.set_read_timeout(Some(PATIENCE))?;
+                    stream.set_read_timeout(Some(self.patience))?;
                     return Ok(BufReader::new(stream));
                 }
                 Err(error) => last = error,

@@ -9,25 +9,23 @@ mod usage;
 mod wait;
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use amaters_cluster::encryption::create_key_file;
 use ukehi::admin::RoleView;
 
 pub use node::{Process, Version};
-pub use ports::free_ports;
-pub use program::{restore, said, ukehi};
+use ports::Reservation;
+pub use ports::{consecutive_free_ports, free_ports, many_connections};
+pub use program::{restore, said, ukehi, warm_cache, write_script};
 use usage::bytes_below;
 pub use usage::memory;
 pub use wait::{PATIENCE, wait_for, wait_until};
 
 use crate::certificates::Certificates;
 use crate::slow_link::SlowLink;
-
-/// Flags for tests that need the same leader throughout: a short stall of a busy machine causes no
-/// election. Segments are as small as with [`Processes::start`].
-pub const STEADY: [&str; 6] =
-    ["--segment-size", "4MiB", "--election-timeout-min", "1s", "--heartbeat-interval", "50ms"];
+use crate::timeouts::Timeouts;
 
 /// Processes with their own data directories, which are killed on drop.
 pub struct Processes {
@@ -41,35 +39,71 @@ pub struct Processes {
     certificates: Option<Certificates>,
     /// Additional environment variables of each node.
     environment: Vec<(&'static str, OsString)>,
+    timeouts: Timeouts,
+    /// The ports of the nodes, also of former ones.
+    ports: Vec<Reservation>,
 }
 
 impl Processes {
     /// Starts a cluster, and waits until all nodes serve clients.
     pub fn start(count: u64) -> Self {
-        Self::start_with(count, &["--segment-size", "4MiB"])
+        Self::start_with(count, &[])
     }
 
     /// Like [`Processes::start`], with additional flags for all nodes.
     pub fn start_with(count: u64, flags: &[&str]) -> Self {
-        let mut cluster = Self::prepare(count, flags);
-        for id in 1..=count {
-            cluster.restart(id);
-        }
-        (1..=count).for_each(|id| cluster.ready(id));
-        cluster
+        Self::prepare(count, flags).started()
+    }
+
+    /// Replaces the timeouts of a prepared cluster, which are [`Timeouts::Long`] otherwise.
+    #[must_use]
+    pub fn with(mut self, timeouts: Timeouts) -> Self {
+        self.timeouts = timeouts;
+        self.nodes.iter_mut().for_each(|node| node.patience = timeouts.of_clients());
+        self
+    }
+
+    /// Starts all nodes of a prepared cluster, and waits until they serve clients.
+    #[must_use]
+    pub fn started(mut self) -> Self {
+        let ids: Vec<_> = self.nodes.iter().map(|node| node.id).collect();
+        ids.iter().for_each(|id| self.restart(*id));
+        ids.iter().for_each(|id| self.ready(*id));
+        self
+    }
+
+    /// The timeouts of the nodes.
+    pub fn timeouts(&self) -> Timeouts {
+        self.timeouts
+    }
+
+    /// A free port that is reserved as long as this cluster exists.
+    pub fn free_port(&mut self) -> SocketAddr {
+        let reservation = Reservation::any();
+        let address = reservation.address;
+        self.ports.push(reservation);
+        address
+    }
+
+    /// Adds a node, without starting it.
+    fn add_node(&mut self, id: u64) -> &mut Process {
+        let addresses = [(); 3].map(|()| self.free_port());
+        self.nodes.push(Process::new(id, addresses, self.timeouts.of_clients()));
+        self.slot(id)
     }
 
     /// Like [`Processes::start_with`], with TLS on all ports.
     pub fn start_secured(count: u64, flags: &[&str]) -> Self {
-        let mut cluster = Self::prepare(count, flags);
-        let directory = cluster.directory.path().join("certs");
-        cluster.secure(Certificates::create(&directory, "ukehi", 1..=7, 365));
-        for id in 1..=count {
-            cluster.restart(id);
-        }
-        (1..=count).for_each(|id| cluster.ready(id));
+        let cluster = Self::prepare(count, flags).secured().started();
         cluster.leader();
         cluster
+    }
+
+    /// Gives a prepared cluster new certificates, for TLS on all ports.
+    #[must_use]
+    pub fn secured(mut self) -> Self {
+        self.secure(Certificates::create(&self.directory.path().join("certs"), "ukehi", 1..=7, 365));
+        self
     }
 
     /// Enables TLS for all nodes that are started from now on.
@@ -91,9 +125,17 @@ impl Processes {
     /// Like [`Processes::prepare`], with the data below `home`, to choose the disk.
     pub fn prepare_in(home: &Path, count: u64, flags: &[&str]) -> Self {
         let directory = tempfile::tempdir_in(home).expect("a temporary directory can be made");
-        let nodes = (1..=count).map(Process::new).collect();
-        let (flags_of_all, encryption, environment) = (Vec::new(), Vec::new(), Vec::new());
-        let mut cluster = Self { directory, nodes, flags: flags_of_all, encryption, certificates: None, environment };
+        let mut cluster = Self {
+            directory,
+            nodes: Vec::new(),
+            flags: Vec::new(),
+            encryption: Vec::new(),
+            certificates: None,
+            environment: Vec::new(),
+            timeouts: Timeouts::default(),
+            ports: Vec::new(),
+        };
+        (1..=count).for_each(|id| _ = cluster.add_node(id));
         create_key_file(&cluster.key_file()).expect("the directory is new");
         cluster.set_encryption(&["--key-file", &cluster.key_file().display().to_string()]);
         cluster.set_flags(flags);
@@ -139,9 +181,7 @@ impl Processes {
         cluster.set_encryption(&["--key-file", &key_file.display().to_string()]);
         let (done, said) = restore(backup, &cluster.data_dir(1), key_file);
         assert!(done, "{said}");
-        cluster.restart(1);
-        cluster.leader();
-        cluster
+        cluster.started()
     }
 
     /// The node with this id.
@@ -172,6 +212,11 @@ impl Processes {
         arguments.extend(flag("client", &node.client));
         arguments.extend(flag("admin", &node.admin));
         arguments.extend(self.encryption.iter().chain(&self.flags).cloned());
+        arguments.extend(self.timeouts.flags());
+        // A node writes its segments in advance, which takes time that only benchmarks need to spend.
+        if self.timeouts != Timeouts::Product && !self.flags.iter().any(|flag| flag == "--segment-size") {
+            arguments.extend(flag("segment-size", &"4MiB"));
+        }
         arguments.extend(node.certificates.iter().flat_map(|them| them.flags(&format!("node-{id}"))));
         if node.joins {
             arguments.extend(flag("join", &self.admin_addresses()));
@@ -201,7 +246,7 @@ impl Processes {
 
     /// Changes a node's address for peers from its next start on.
     pub fn relocate(&mut self, id: u64) {
-        let [address] = free_ports();
+        let address = self.free_port();
         let node = self.slot(id);
         (node.listen, node.reached) = (address, address);
     }

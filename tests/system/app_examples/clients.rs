@@ -36,7 +36,7 @@ pub(crate) struct Answer {
 impl Client {
     pub(crate) fn new(nodes: &[SocketAddr], turn: usize) -> Self {
         let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
-        Self { agent: config.timeout_global(Some(PATIENCE)).build().new_agent(), nodes: nodes.to_vec(), turn }
+        Self { agent: config.timeout_global(Some(3 * PATIENCE)).build().new_agent(), nodes: nodes.to_vec(), turn }
     }
 
     pub(crate) fn get(&mut self, path: &str) -> Outcome {

@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     fn deploy(&mut self, name: &'static str, file: PathBuf) {
-        let flags = ["--route", &format!("/{name}"), "--admin", &self.processes.admin_addresses()];
+        let flags = ["--route", &format!("/{name}"), "--timeout", "60s", "--admin", &self.processes.admin_addresses()];
         let (done, words) = said(ukehi().args(["app", "deploy"]).arg(file).args(flags));
         assert!(done, "{words}");
         self.apps.push(name);

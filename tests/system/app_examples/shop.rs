@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use ukehi_harness::process::{PATIENCE, wait_for};
+use ukehi_harness::process::{PATIENCE, many_connections, wait_for};
 
 use super::clients::{Client, Outcome};
 use super::cluster::Cluster;
@@ -45,6 +45,7 @@ pub(crate) fn sell_out(cluster: &mut Cluster) {
     let restocked = client.until_answered(|client| client.post(&format!("/shop/restock?count={STOCK}"), ""));
     assert_eq!(restocked.expect(200).field("left"), STOCK);
 
+    let _turn = many_connections();
     let sale = &Sale::default();
     let purchases: BTreeMap<_, _> = thread::scope(|scope| {
         let _end = End(sale);

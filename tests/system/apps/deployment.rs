@@ -212,11 +212,11 @@ fn a_backup_has_the_apps_with_their_versions_and_secrets() {
 #[test]
 fn upgrades_under_load_lose_no_request_and_switch_at_one_place() {
     let cluster = AppCluster::start(3);
-    cluster.deploy("shop", &["--config", "suffix= 1", "--timeout", "60s"]);
+    cluster.deploy("shop", &["--config", "suffix= 1"]);
     let (stop, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let more_answers = || {
         let before = answered.load(Ordering::Relaxed);
-        wait_until("requests are answered", || (answered.load(Ordering::Relaxed) > before + 20).then_some(()));
+        wait_until("requests are answered", || (answered.load(Ordering::Relaxed) > before + 12).then_some(()));
     };
     let answers: BTreeSet<(u64, u64)> = thread::scope(|scope| {
         let stopping = StopOnDrop(&stop);
@@ -233,7 +233,7 @@ fn upgrades_under_load_lose_no_request_and_switch_at_one_place() {
         let clients = [1, 2, 3, 1, 2, 3].map(|id| scope.spawn(move || count(id)));
         for version in 2..=4 {
             more_answers();
-            cluster.deploy("shop", &["--config", &format!("suffix= {version}"), "--timeout", "60s"]);
+            cluster.deploy("shop", &["--config", &format!("suffix= {version}")]);
         }
         more_answers();
         drop(stopping);

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use ukehi_harness::certificates::Certificates;
+use ukehi_harness::external_programs::skip;
 use ukehi_harness::process::{PATIENCE, Processes, said, wait_until};
 
 use ukehi_harness::apps::{AppCluster, Client, text};
@@ -14,7 +15,7 @@ use ukehi_harness::apps::{AppCluster, Client, text};
 fn curl(arguments: &[&str]) -> Option<String> {
     let version = Command::new("curl").arg("--version").output();
     if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("HTTP2")) {
-        println!("skipped: HTTP/2, which needs curl");
+        skip("HTTP/2", "there is no curl that has it");
         return None;
     }
     let flags = ["-sS", "--noproxy", "*", "--max-time", "60", "--write-out", " %{http_version}"];
@@ -37,7 +38,7 @@ fn the_longest_route_gets_the_request() {
 }
 
 #[test]
-fn one_port_speaks_all_versions_of_http() {
+fn the_port_speaks_both_versions_of_http_1() {
     let cluster = AppCluster::start(1);
     cluster.deploy("shop", &[]);
     let mut connection = TcpStream::connect(cluster.port(1)).expect("it listens");
@@ -49,29 +50,47 @@ fn one_port_speaks_all_versions_of_http() {
     connection.read_to_string(&mut answers).expect("it answers, and closes the connection");
     assert_eq!(answers.matches(" 200 OK").count(), 3, "{answers}");
     assert!(answers.ends_with("\r\n\r\n2") && !answers.contains("hello"), "{answers}");
-    let answer = curl(&["--http2-prior-knowledge", &format!("http://{}/shop/increment?n", cluster.port(1))]);
-    answer.inspect(|answer| assert_eq!(answer, "3 2"));
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn the_port_speaks_http_2_with_and_without_tls() {
+    let cluster = AppCluster::start(1);
+    cluster.deploy("shop", &[]);
+    assert_eq!(cluster.client(1).ask("/shop/increment?n"), "1");
+    let url = format!("http://{}/shop/increment?n", cluster.port(1));
+    let Some(answer) = curl(&["--http2-prior-knowledge", &url]) else { return };
+    assert_eq!(answer, "2 2");
+
+    let cluster = secured_shop();
+    let authority = cluster.nodes.certificates().files("operator").ca;
+    let answer = curl(&["--cacert", text(&authority), &format!("https://{}/shop", cluster.port(1))]);
+    assert_eq!(answer.as_deref(), Some("hello 2"));
+}
+
+/// A node with TLS that serves the probe as `shop`.
+fn secured_shop() -> AppCluster {
+    let mut nodes = Processes::prepare(1, &[]);
+    nodes.secure(Certificates::create(&nodes.directory().join("certs"), "ukehi", [1], 365));
+    let mut cluster = AppCluster::start_prepared(nodes);
+    cluster.credentials = cluster.nodes.certificates().flags("operator");
+    cluster.deploy("shop", &[]);
+    cluster
 }
 
 #[test]
 fn with_certificates_the_port_uses_tls() {
-    let mut nodes = Processes::prepare(1, &[]);
-    nodes.secure(Certificates::create(&nodes.directory().join("certs"), "ukehi", [1], 365));
-    let mut cluster = AppCluster::start_prepared(nodes);
-    let certificates = cluster.nodes.certificates().clone();
-    cluster.credentials = certificates.flags("operator");
-    cluster.deploy("shop", &[]);
+    let cluster = secured_shop();
+    let certificates = cluster.nodes.certificates();
     let client = Client { agent: certificates.agent(PATIENCE), origin: format!("https://{}", cluster.port(1)) };
     assert_eq!(client.ask("/shop/increment?n"), "1");
     assert!(cluster.client(1).try_post("/shop", "").is_err());
-    let answer = curl(&["--cacert", text(&certificates.files("operator").ca), &format!("{}/shop", client.origin)]);
-    answer.inspect(|answer| assert_eq!(answer, "hello 2"));
 }
 
 #[test]
 fn with_single_operations_a_response_streams_and_writes_stay() {
     let cluster = AppCluster::start(1);
-    cluster.deploy("live", &["--single-operations", "--timeout", "60s"]);
+    cluster.deploy("live", &["--single-operations"]);
     let client = cluster.client(1);
     for (key, ending) in [("a", Some(" second")), ("b&trap", None)] {
         let response = client.agent.get(format!("{}/live/stream?{key}", client.origin)).call().expect("it has a head");
@@ -87,7 +106,7 @@ fn with_single_operations_a_response_streams_and_writes_stay() {
 #[test]
 fn a_node_that_stops_completes_its_requests() {
     let mut cluster = AppCluster::start(3);
-    cluster.deploy("live", &["--single-operations", "--timeout", "60s"]);
+    cluster.deploy("live", &["--single-operations"]);
     let follower = cluster.nodes.leader() % 3 + 1;
     let client = cluster.client(follower);
     let mut response = client.agent.get(format!("{}/live/stream?go", client.origin)).call().expect("it has a head");

@@ -11,11 +11,11 @@ use ukehi_harness::apps::AppCluster;
 #[test]
 fn each_limit_ends_the_request_with_its_reason() {
     let cluster = AppCluster::start(1);
-    cluster.deploy("bad", &["--memory", "16MiB", "--max-response-body", "1MiB", "--timeout", "60s"]);
+    cluster.deploy("bad", &["--memory", "16MiB", "--max-response-body", "1MiB"]);
     cluster.deploy("slow", &["--timeout", "300ms"]);
-    cluster.deploy("greedy", &["--memory", "4MiB", "--total-memory", "4MiB", "--timeout", "60s"]);
+    cluster.deploy("greedy", &["--memory", "4MiB", "--total-memory", "4MiB"]);
     cluster.deploy("single", &["--memory", "4MiB", "--total-memory", "4MiB", "--single-operations"]);
-    cluster.deploy("other", &["--timeout", "60s"]);
+    cluster.deploy("other", &[]);
     let client = cluster.client(1);
     for (path, code, reason, words) in [
         ("/bad/memory", 500, "memory", "more than its memory of 16.0 MiB"),
@@ -72,7 +72,7 @@ fn bodies_are_limited_with_or_without_a_length() {
 #[test]
 fn listings_count_by_their_bytes_and_only_once() {
     let cluster = AppCluster::start(1);
-    cluster.deploy("shop", &["--max-keys", "40", "--timeout", "60s"]);
+    cluster.deploy("shop", &["--max-keys", "40"]);
     let add_key = |last: &str| cluster.redis::<()>(1, &["SET", &format!("shop:{last:>60000}"), ""]);
     add_key("a");
     assert_eq!(cluster.client(1).ask("/shop/list?50"), "50");
@@ -111,15 +111,15 @@ fn the_log_explains_a_trap_with_the_error_of_the_store() {
 fn endless_loops_stop_neither_other_apps_nor_the_node() {
     let mut cluster = AppCluster::start(1);
     cluster.deploy("bad", &["--timeout", "1h", "--single-operations"]);
-    cluster.deploy("good", &["--timeout", "60s"]);
-    let term = cluster.nodes.node(1).status().expect("it runs").term;
+    cluster.deploy("good", &[]);
+    let term = cluster.nodes.node(1).awaited_status().term;
     let loops: Vec<_> =
-        (0..16).map(|_| cluster.client(1)).map(|it| thread::spawn(move || it.try_post("/bad/loop", ""))).collect();
+        (0..8).map(|_| cluster.client(1)).map(|it| thread::spawn(move || it.try_post("/bad/loop", ""))).collect();
     let client = cluster.client(1);
-    for count in 1..=50 {
+    for count in 1..=10 {
         assert_eq!(client.ask("/good/increment?n"), count.to_string());
     }
-    assert_eq!(cluster.nodes.node(1).status().expect("it answers").term, term);
+    assert_eq!(cluster.nodes.node(1).awaited_status().term, term);
     assert!(loops.iter().all(|request| !request.is_finished()));
     cluster.nodes.kill(1);
 }
@@ -127,7 +127,7 @@ fn endless_loops_stop_neither_other_apps_nor_the_node() {
 #[test]
 fn requests_beyond_the_concurrency_wait() {
     let cluster = AppCluster::start(1);
-    cluster.deploy("one", &["--concurrency", "1", "--single-operations", "--timeout", "60s"]);
+    cluster.deploy("one", &["--concurrency", "1", "--single-operations"]);
     let client = cluster.client(1);
     let mut first = client.agent.get(format!("{}/one/stream?go", client.origin)).call().expect("it has a head");
     let second = thread::spawn(move || client.ask("/one/get?go"));

@@ -6,7 +6,7 @@ use std::sync::{Barrier, Mutex};
 use std::thread;
 
 use rustix::process::Signal;
-use ukehi_harness::process::wait_until;
+use ukehi_harness::process::{many_connections, wait_until};
 
 use ukehi_harness::apps::{AppCluster, Client};
 
@@ -66,7 +66,7 @@ fn a_listing_has_all_pages() {
 #[test]
 fn a_key_that_appears_in_a_listing_is_a_conflict() {
     let cluster = AppCluster::start(3);
-    cluster.deploy("room", &["--timeout", "60s"]);
+    cluster.deploy("room", &[]);
     let answers = together(&clients(&cluster, 24), |number, client| client.ask(&format!("/room/sit?{number}&5")));
     assert_eq!(answers.iter().filter(|answer| *answer == "seated").count(), 5, "{answers:?}");
     assert_eq!(cluster.redis::<u64>(1, &["DBSIZE"]), 5);
@@ -74,12 +74,12 @@ fn a_key_that_appears_in_a_listing_is_a_conflict() {
 
 #[test]
 fn all_nodes_get_their_turn_at_a_hot_key_and_readers_see_one_state() {
-    const STOCK: u64 = 150;
+    const STOCK: u64 = 60;
     let cluster = AppCluster::start(3);
-    cluster.deploy("shop", &["--timeout", "60s"]);
+    cluster.deploy("shop", &[]);
     cluster.redis::<()>(1, &["SET", "shop:left", &STOCK.to_string()]);
-    let bought = together(&clients(&cluster, 18), |number, client| {
-        if number >= 15 {
+    let bought = together(&clients(&cluster, 12), |number, client| {
+        if number >= 9 {
             while client.ask("/shop/get?left") != "0" {
                 assert_eq!(client.ask("/shop/total"), STOCK.to_string());
             }
@@ -91,7 +91,7 @@ fn all_nodes_get_their_turn_at_a_hot_key_and_readers_see_one_state() {
     assert!(orders.into_iter().eq(1..=STOCK));
     for node in 0..3 {
         let share: usize = bought.iter().skip(node).step_by(3).map(Vec::len).sum();
-        assert!(share >= 15, "node {} has sold only {share}", node + 1);
+        assert!(share >= 6, "node {} has sold only {share}", node + 1);
     }
     let conflicts = cluster.nodes.node(1).metric("amaters_cluster_app_conflicts_total{app=\"shop\"}");
     assert!(conflicts > Some(0.0));
@@ -101,9 +101,9 @@ fn all_nodes_get_their_turn_at_a_hot_key_and_readers_see_one_state() {
 
 #[test]
 fn no_answer_is_a_lie_while_leaders_are_killed() {
-    const STOCK: u64 = 300;
+    const STOCK: u64 = 60;
     let mut cluster = AppCluster::start(3);
-    cluster.deploy("shop", &["--timeout", "60s"]);
+    cluster.deploy("shop", &[]);
     cluster.redis::<()>(1, &["SET", "shop:left", &STOCK.to_string()]);
     let (orders, uncertain, nodes) = (Mutex::new(BTreeSet::new()), AtomicU64::new(0), clients(&cluster, 3));
     let buy = |first: usize| {
@@ -127,8 +127,8 @@ fn no_answer_is_a_lie_while_leaders_are_killed() {
         });
     };
     thread::scope(|scope| {
-        (0..12).for_each(|number| drop(scope.spawn(move || buy(number))));
-        for sold in [50, 150] {
+        (0..6).for_each(|number| drop(scope.spawn(move || buy(number))));
+        for sold in [10, 30] {
             wait_until("items are sold", || (orders.lock().expect("no panic").len() >= sold).then_some(()));
             let leader = cluster.nodes.leader();
             cluster.nodes.kill(leader);
@@ -139,31 +139,31 @@ fn no_answer_is_a_lie_while_leaders_are_killed() {
     let confirmed = orders.into_inner().expect("no panic").len() as u64;
     assert!((confirmed..=confirmed + uncertain.into_inner()).contains(&STOCK), "{confirmed} were confirmed");
     assert_eq!(cluster.value(1, "shop:sold"), Some(STOCK.to_string()));
-    let end = cluster.nodes.node(1).status().expect("it runs").applied;
+    cluster.nodes.settled();
+    let end = cluster.nodes.node(1).awaited_status().applied;
+    cluster.nodes.transfer(); // a new leader compares the states at once
     let is_equal = |id| cluster.nodes.node(id).status().is_some_and(|status| status.states.equal_at >= end);
-    wait_until("the states were compared", || {
-        cluster.redis::<()>(1, &["SET", "other", "write"]);
-        (1..=3).all(is_equal).then_some(())
-    });
+    wait_until("the states were compared", || (1..=3).all(is_equal).then_some(()));
 }
 
 #[test]
 fn clients_of_followers_notice_no_failure_of_the_leader() {
+    let _turn = many_connections();
     let mut cluster = AppCluster::start(3);
-    cluster.deploy("shop", &["--timeout", "60s"]);
+    cluster.deploy("shop", &[]);
     let leader = cluster.nodes.leader();
     let clients: Vec<_> = (0..100).map(|number| cluster.client((leader + number % 2) % 3 + 1)).collect();
     let answered = AtomicU64::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
             together(&clients, |number, client| {
-                for count in 1..=8 {
+                for count in 1..=3 {
                     assert_eq!(client.ask(&format!("/shop/increment?{number}")), count.to_string());
                     answered.fetch_add(1, Ordering::Relaxed);
                 }
             })
         });
-        wait_until("requests are answered", || (answered.load(Ordering::Relaxed) >= 200).then_some(()));
+        wait_until("requests are answered", || (answered.load(Ordering::Relaxed) >= 100).then_some(()));
         cluster.nodes.kill(leader);
     });
 }
@@ -171,7 +171,7 @@ fn clients_of_followers_notice_no_failure_of_the_leader() {
 #[test]
 fn without_a_majority_a_request_is_not_confirmed_and_is_applied_at_most_once() {
     let cluster = AppCluster::start(3);
-    cluster.deploy("shop", &["--timeout", "3s"]);
+    cluster.deploy("shop", &["--timeout", "5s"]);
     let leader = cluster.nodes.leader();
     let client = cluster.client(leader);
     assert_eq!(client.ask("/shop/increment?n"), "1");

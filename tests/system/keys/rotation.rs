@@ -6,13 +6,13 @@ use std::thread;
 
 use redis::Commands;
 use ukehi::admin::EncryptionView;
-use ukehi_harness::process::{Processes, STEADY, said, ukehi, wait_until};
+use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 use ukehi_harness::stop::StopOnDrop;
 
 #[test]
 fn keys_can_be_changed_under_load_and_retired() {
     let snapshots = ["--snapshots-kept", "1", "--snapshot-every-entries", "0", "--snapshot-every-bytes", "0"];
-    let mut cluster = Processes::start_with(3, &[snapshots, STEADY].concat());
+    let mut cluster = Processes::start_with(3, &snapshots);
     let (stop, counts) = (AtomicBool::new(false), [0; 3].map(AtomicU64::new));
     thread::scope(|scope| {
         let stopping = StopOnDrop(&stop);
@@ -79,7 +79,7 @@ fn keys_can_be_changed_under_load_and_retired() {
 
 #[test]
 fn a_node_without_the_current_key_names_and_awaits_it() {
-    let mut cluster = Processes::start_with(3, &STEADY);
+    let mut cluster = Processes::start(3);
     let old = cluster.key_file().with_file_name("old.keys");
     fs::copy(cluster.key_file(), &old).expect("ours");
     let () = cluster.node(cluster.leader()).connect().set("before", 1).expect("acknowledged");
@@ -116,7 +116,7 @@ fn a_node_without_the_current_key_names_and_awaits_it() {
 
 #[test]
 fn a_key_that_a_voter_lacks_is_not_used() {
-    let mut cluster = Processes::prepare(3, &STEADY);
+    let mut cluster = Processes::prepare(3, &[]);
     let old = cluster.key_file().with_file_name("old.keys");
     fs::copy(cluster.key_file(), &old).expect("ours");
     cluster.restart(1);

@@ -14,11 +14,11 @@ const MARKER: &str = "a-secret-that-is-nowhere-else";
 #[test]
 fn values_appear_in_no_file_unless_encryption_is_off() {
     for (flags, found) in [(None, false), (Some(["--no-encryption"]), true)] {
-        let mut cluster = Processes::prepare(3, &["--snapshot-every-entries", "100"]);
+        let mut cluster = Processes::prepare(3, &["--snapshot-every-entries", "20"]);
         flags.iter().for_each(|flags| cluster.set_encryption(flags));
         (1..=3).for_each(|id| cluster.restart(id));
         let mut client = cluster.node(cluster.leader()).connect();
-        for n in 0..300 {
+        for n in 0..50 {
             let () = client.set(format!("{MARKER}-key-{n}"), format!("{MARKER}-value-{n}")).expect("acknowledged");
         }
         wait_until("all nodes have a snapshot", || {
@@ -73,7 +73,7 @@ fn a_node_writes_no_core_dump() {
 
 fn with_core_files(directory: &Path, program: &std::ffi::OsStr, arguments: &[String]) -> Command {
     let mut command = Command::new("sh");
-    command.args(["-c", "ulimit -c unlimited && exec \"$0\" \"$@\""]).arg(program).args(arguments);
+    command.args(["-c", "ulimit -c \"$(ulimit -H -c)\" && exec \"$0\" \"$@\""]).arg(program).args(arguments);
     command.current_dir(directory).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }

@@ -2,14 +2,11 @@
 
 use std::sync::{Arc, LazyLock};
 
-use ukehi_harness::built;
 use ukehi_keyvalue::{Backend, Buckets, WasiKeyValueCtx, WasiKeyValueCtxView, WasiKeyValueView};
+use wasmtime::Store;
 use wasmtime::component::{Component, Linker, ResourceTable, TypedFunc};
-use wasmtime::{Engine, Store};
 
-static PROBE: LazyLock<Component> = LazyLock::new(|| {
-    Component::from_file(&Engine::default(), built::component("keyvalue-probe")).expect("the component is valid")
-});
+static PROBE: LazyLock<Component> = LazyLock::new(|| crate::engine::compile("keyvalue-probe"));
 
 /// How a host calls its components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

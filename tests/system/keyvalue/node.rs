@@ -6,6 +6,7 @@ use amaters_cluster::encryption::{KeyFile, create_key_file};
 use amaters_cluster::kv::{Slice, Write};
 use amaters_cluster::{RaftConfig, RaftNode};
 use ukehi_harness::process::{free_ports, wait_until};
+use ukehi_harness::timeouts::{Timeouts, patient_config};
 use ukehi_keyvalue::{Backend, NodeBackend};
 
 use super::contract;
@@ -18,7 +19,8 @@ fn backend(node: &RaftNode) -> Arc<dyn Backend> {
 #[test]
 fn a_node_keeps_the_contract_and_the_data() {
     let folder = tempfile::tempdir().unwrap();
-    let node = RaftNode::open(folder.path()).unwrap();
+    let open = || RaftNode::builder(patient_config(1, vec![1])).data_dir(folder.path().join("data")).start().unwrap();
+    let node = open();
     contract::check(&backend(&node));
 
     // Cursors are valid in other instances, and keys that are no text are left out.
@@ -37,7 +39,7 @@ fn a_node_keeps_the_contract_and_the_data() {
     guest.ok("increment visits 41");
     node.shutdown().unwrap();
     guest.fails("increment visits 1", "shutting down");
-    let node = RaftNode::open(folder.path()).unwrap();
+    let node = open();
     assert_eq!(node.propose_and_wait("INCR shop:visits").unwrap().result, "42");
 }
 
@@ -48,7 +50,9 @@ fn three_nodes_are_one_map_and_only_local_reads_work_without_a_majority() {
     create_key_file(&keys).unwrap();
     let addresses: Vec<_> = (1_u64..).zip(free_ports::<3>().map(|address| address.to_string())).collect();
     let [first, second, third] = [1_u64, 2, 3].map(|id| {
-        let node = RaftNode::builder(RaftConfig::with_addresses(id, addresses.clone()));
+        let config = Timeouts::Long.apply(RaftConfig::with_addresses(id, addresses.clone()));
+        // The end of this test waits for requests to fail.
+        let node = RaftNode::builder(RaftConfig { request_timeout: config.election_timeout_max, ..config });
         node.data_dir(folder.path().join(id.to_string())).keys(KeyFile::new(&keys)).start().unwrap()
     });
     let mut guest = Guest::new(&backend(&first), "races:");

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use ukehi_harness::process::Processes;
+use ukehi_harness::process::{Processes, warm_cache};
 
 use ukehi_harness::built;
 
@@ -16,6 +16,7 @@ struct Host {
 
 impl Host {
     fn start(flag: &str, place: impl AsRef<OsStr>) -> Self {
+        warm_cache();
         let mut command = Command::new(built::program("examples/own_host"));
         command.arg(built::component("counter")).args(["127.0.0.1:0", flag]).arg(place).stdout(Stdio::piped());
         let mut host = Self { process: command.spawn().expect("the example can be run"), url: String::new() };

@@ -10,13 +10,14 @@ use std::{fs, io, thread};
 
 use redis::{Commands as _, cmd};
 use ukehi_harness::process::{PATIENCE, Processes, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 use ukehi_keyvalue::{Backend, RemoteBackend, RemoteOptions};
 
 use super::contract;
 use super::guest::Guest;
 
 fn options(cluster: &Processes) -> RemoteOptions {
-    RemoteOptions::new(cluster.nodes().iter().map(|node| node.client.to_string())).timeout(PATIENCE)
+    RemoteOptions::new(cluster.nodes().iter().map(|node| node.client.to_string())).timeout(3 * PATIENCE)
 }
 
 fn backend(options: RemoteOptions) -> Arc<dyn Backend> {
@@ -25,7 +26,9 @@ fn backend(options: RemoteOptions) -> Arc<dyn Backend> {
 
 #[test]
 fn a_cluster_keeps_the_contract_and_shares_its_data_with_redis_clients() {
-    let cluster = Processes::start(3);
+    // The backend waits only 3 s for each answer, and large values take long to enter a sandbox
+    // that is not optimised.
+    let cluster = Processes::start_with(3, &["--engine", "native"]);
     let backend = backend(options(&cluster));
     contract::check(&backend);
     contract::check_atomicity(&vec![Arc::clone(&backend); 4]);
@@ -57,12 +60,12 @@ fn increments_are_exact_while_leaders_are_killed() {
         sums
     };
     let progress = || {
-        let goal = done.load(SeqCst) + 50;
+        let goal = done.load(SeqCst) + 30;
         wait_until("more increments are answered", || (done.load(SeqCst) >= goal).then_some(()));
     };
     let mut sums: Vec<_> = thread::scope(|scope| {
         let threads: Vec<_> = (0..8).map(|_| scope.spawn(count)).collect();
-        let stopper = SetOnDrop(&stop);
+        let stopper = StopOnDrop(&stop);
         for _ in 0..3 {
             progress();
             let leader = cluster.leader();
@@ -86,15 +89,6 @@ fn increments_are_exact_while_leaders_are_killed() {
     cluster.kill(2);
     guest.fails("get n", "the cluster did not answer within 500ms");
     assert_eq!(local.ok("get n"), sums.len().to_string());
-}
-
-/// Stops the clients after a panic too.
-struct SetOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, SeqCst);
-    }
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! Runs the examples.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use ukehi_harness::built;
+use ukehi_harness::process::{consecutive_free_ports, warm_cache};
 
 fn example(name: &str, args: &[&str]) -> Command {
+    warm_cache();
     let mut command = Command::new(built::program(&format!("examples/{name}")));
     command.args(args);
     command
@@ -87,7 +88,7 @@ impl Drop for ExampleCluster {
 #[test]
 fn three_nodes_continue_after_being_killed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let port = three_free_ports();
+    let port = consecutive_free_ports(3);
     let mut cluster = ExampleCluster::start(dir.path(), port);
     assert_eq!(cluster.ask("SET motto slow and steady"), "OK");
     for n in 1..=20 {
@@ -97,10 +98,4 @@ fn three_nodes_continue_after_being_killed() {
     let mut cluster = ExampleCluster::start(dir.path(), port);
     assert_eq!(cluster.ask("GET motto"), "slow and steady");
     assert_eq!(cluster.ask("INCR visits"), "21");
-}
-
-/// The first of three consecutive free ports, below those that other tests use.
-fn three_free_ports() -> u16 {
-    let free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    (17_000..20_000).step_by(3).find(|port| (0..3).all(|more| free(port + more))).expect("there are some")
 }

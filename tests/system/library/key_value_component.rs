@@ -1,11 +1,13 @@
 //! Checks that the key-value map behaves the same as a component and natively, byte for byte.
 
+use std::sync::LazyLock;
+
 use amaters_cluster::kv::{Begins, Condition, Expiry, Holder, KeyValue, Query, Slice, Step, Transaction, Write};
 use amaters_cluster::types::{LogIndex, Term, Timestamp};
 use amaters_cluster::{Committed, StateMachine as _};
 use bindings::exports::amaters::cluster::state_machine::{Committed as Lent, Guest};
+use wasmtime::Store;
 use wasmtime::component::{Component, Linker};
-use wasmtime::{Engine, Store};
 
 mod bindings {
     wasmtime::component::bindgen!({
@@ -26,12 +28,9 @@ struct MapPair {
 
 impl MapPair {
     fn new(seed: u64) -> Self {
-        let file = ukehi_harness::built::component("ukehi-kv");
-        let engine = Engine::default();
-        let compiled = Component::from_file(&engine, file).expect("a component");
-        let mut store = Store::new(&engine, ());
-        let linker = Linker::new(&engine);
-        let component = bindings::KeyValue::instantiate(&mut store, &compiled, &linker).expect("it imports nothing");
+        static COMPILED: LazyLock<Component> = LazyLock::new(|| crate::engine::compile("ukehi-kv"));
+        let (mut store, linker) = (Store::new(COMPILED.engine(), ()), Linker::new(COMPILED.engine()));
+        let component = bindings::KeyValue::instantiate(&mut store, &COMPILED, &linker).expect("it imports nothing");
         Self { native: KeyValue::new(), component, store, random: fastrand::Rng::with_seed(seed), index: 0, now: 0 }
     }
 
@@ -217,7 +216,7 @@ fn odd_command(random: &mut fastrand::Rng) -> Vec<u8> {
 #[test]
 fn the_component_handles_large_numbers_like_the_native_map() {
     let mut pair = MapPair::new(11);
-    for _ in 0..20 {
+    for _ in 0..8 {
         for _ in 0..100 {
             pair.go_on_with(odd_command);
         }

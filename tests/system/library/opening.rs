@@ -10,9 +10,16 @@ use amaters_cluster::{
     ApplyResult, Committed, RaftConfig, RaftError, RaftNode, RestoreError, SnapshotData, StateMachine, Timestamp,
     TypedStateMachine,
 };
+use ukehi_harness::process::PATIENCE;
+use ukehi_harness::timeouts::patient_config;
 
 fn text(answer: &[u8]) -> &str {
     std::str::from_utf8(answer).expect("text")
+}
+
+/// Like `RaftNode::open`, which the examples use, with long timeouts.
+fn open(data: &Path) -> Result<RaftNode, RaftError> {
+    RaftNode::builder(patient_config(1, vec![1])).data_dir(data).start()
 }
 
 fn refusal(opened: Result<RaftNode, RaftError>) -> String {
@@ -29,11 +36,11 @@ fn says(error: &str, parts: &[&str]) {
 fn h62_a_second_node_on_a_directory_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
-    let node = RaftNode::open(&data).expect("it opens");
-    says(&refusal(RaftNode::open(&data)), &[data.to_str().expect("UTF-8"), &std::process::id().to_string()]);
+    let node = open(&data).expect("it opens");
+    says(&refusal(open(&data)), &[data.to_str().expect("UTF-8"), &std::process::id().to_string()]);
     node.propose("SET a 1").expect("the first one has not noticed");
     drop(node);
-    assert_eq!(RaftNode::open(&data).expect("now it opens").query("GET a").expect("an answer"), "1");
+    assert_eq!(open(&data).expect("now it opens").query("GET a").expect("an answer"), "1");
 }
 
 #[test]
@@ -41,7 +48,7 @@ fn foreign_or_incomplete_directories_are_refused_with_advice() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     let opened = |id: u64, cluster: &str| {
-        RaftNode::builder(RaftConfig::new(id, vec![id])).data_dir(&data).cluster(cluster).start()
+        RaftNode::builder(patient_config(id, vec![id])).data_dir(&data).cluster(cluster).start()
     };
     opened(1, "ours").expect("it opens").propose("SET a 1").expect("it commits");
     says(&refusal(opened(2, "ours")), &["node 1 of cluster 'ours'", "node 2"]);
@@ -61,7 +68,7 @@ fn foreign_or_incomplete_directories_are_refused_with_advice() {
 #[test]
 fn missing_keys_and_addresses_are_reported() {
     let dir = tempfile::tempdir().expect("a directory");
-    let builder = || RaftNode::builder(RaftConfig::new(1, vec![1, 2, 3])).data_dir(dir.path().join("data"));
+    let builder = || RaftNode::builder(patient_config(1, vec![1, 2, 3])).data_dir(dir.path().join("data"));
     says(&refusal(builder().start()), &["`keys`", "`without_encryption`"]);
     let addresses = [(1, "127.0.0.1:1"), (2, "127.0.0.1:2")];
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -80,16 +87,16 @@ fn missing_keys_and_addresses_are_reported() {
 #[tokio::test]
 async fn blocking_calls_work_from_a_runtime_that_the_node_does_not_need() {
     let dir = tempfile::tempdir().expect("a directory");
-    let node = RaftNode::open(dir.path().join("data")).expect("it opens");
+    let node = open(&dir.path().join("data")).expect("it opens");
     node.propose("SET a 1").expect("it commits");
-    refusal(RaftNode::open(dir.path().join("data")));
+    refusal(open(&dir.path().join("data")));
     assert_eq!(node.handle().query(vec!["GET a".into()]).await.expect("an answer"), ["1"]);
     node.stop().await.expect("nothing went wrong");
 }
 
 #[tokio::test]
 async fn a_call_that_would_deadlock_is_refused() {
-    let node = RaftNode::builder(RaftConfig::new(1, vec![1])).start_on_runtime().await.expect("it starts");
+    let node = RaftNode::builder(patient_config(1, vec![1])).start_on_runtime().await.expect("it starts");
     assert!(matches!(node.propose("SET a 1"), Err(RaftError::OwnThread)));
     assert!(matches!(node.status(), Err(RaftError::OwnThread)));
     let outcome = node.handle().propose(vec!["SET a 1".into()]).await.pop().expect("one outcome");
@@ -100,7 +107,7 @@ async fn a_call_that_would_deadlock_is_refused() {
 /// The node's task is woken on the thread that then blocks for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_blocking_call_on_a_worker_leaves_the_nodes_task_to_another() {
-    let node = RaftNode::builder(RaftConfig::new(1, vec![1])).start_on_runtime().await.expect("it starts");
+    let node = RaftNode::builder(patient_config(1, vec![1])).start_on_runtime().await.expect("it starts");
     let calls = tokio::spawn(async move {
         for _ in 0..100 {
             node.propose("INCR a").expect("it commits");
@@ -109,13 +116,13 @@ async fn a_blocking_call_on_a_worker_leaves_the_nodes_task_to_another() {
         node.shutdown().expect("nothing went wrong");
         counted
     });
-    let counted = tokio::time::timeout(Duration::from_secs(20), calls).await.expect("nobody waits for itself");
+    let counted = tokio::time::timeout(3 * PATIENCE, calls).await.expect("nobody waits for itself");
     assert_eq!(counted.expect("no panic"), "100");
 }
 
 #[tokio::test]
 async fn a_dropped_future_only_loses_the_answer() {
-    let node = RaftNode::new(RaftConfig::new(1, vec![1])).expect("it starts");
+    let node = RaftNode::new(patient_config(1, vec![1])).expect("it starts");
     let handle = node.handle();
     for _ in 0..50 {
         // Renews the task's cooperative budget, which limits its work between two yields.
@@ -167,7 +174,7 @@ impl StateMachine for FaultyMachine {
 fn h63_a_failing_state_machine_ends_the_node_and_all_callers_learn_why() {
     for (command, reason) in [("panic", "no such account"), ("say nothing", "0 results for 1 commands")] {
         let node =
-            RaftNode::builder(RaftConfig::new(1, vec![1])).state_machine(|| FaultyMachine).start().expect("it starts");
+            RaftNode::builder(patient_config(1, vec![1])).state_machine(|| FaultyMachine).start().expect("it starts");
         node.propose("well").expect("it commits");
         let told = with_causes(&node.propose(command).expect_err("it has no result"));
         says(&told, &[reason]);
@@ -180,7 +187,7 @@ fn h63_a_failing_state_machine_ends_the_node_and_all_callers_learn_why() {
 #[test]
 fn a_query_that_panics_only_fails_itself() {
     let node =
-        RaftNode::builder(RaftConfig::new(1, vec![1])).state_machine(|| FaultyMachine).start().expect("it starts");
+        RaftNode::builder(patient_config(1, vec![1])).state_machine(|| FaultyMachine).start().expect("it starts");
     says(&with_causes(&node.query("panic").expect_err("it has no answer")), &["no such question"]);
     node.propose("well").expect("nobody else has noticed: a question changes nothing");
 }
@@ -214,7 +221,7 @@ sum_of!(After, f64);
 fn an_unreadable_snapshot_is_left_unchanged() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
-    let builder = || RaftNode::builder(RaftConfig::new(1, vec![1])).data_dir(&data);
+    let builder = || RaftNode::builder(patient_config(1, vec![1])).data_dir(&data);
     for _ in 0..2 {
         let node = builder().start_typed::<Before>().expect("it starts");
         node.propose(&21).expect("it commits");
@@ -234,7 +241,7 @@ fn keys_are_the_same_on_all_nodes_of_a_program() {
     let keys = dir.path().join("log.keys");
     create_key_file(&keys).expect("it is new");
     let start =
-        |data: &Path| RaftNode::builder(RaftConfig::new(1, vec![1])).data_dir(data).keys(KeyFile::new(&keys)).start();
+        |data: &Path| RaftNode::builder(patient_config(1, vec![1])).data_dir(data).keys(KeyFile::new(&keys)).start();
     let data = dir.path().join("1");
     let node = start(&data).expect("it starts");
     node.propose("SET motto durable").expect("it commits");

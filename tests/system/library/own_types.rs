@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use amaters_cluster::error::with_causes;
 use amaters_cluster::{RaftConfig, RaftError, RaftNode, Timestamp, TypedNode, TypedStateMachine};
 use serde::{Deserialize, Serialize};
+use ukehi_harness::timeouts::patient_config;
 
 /// Implements a state machine from its types and an expression.
 macro_rules! state {
@@ -27,7 +28,7 @@ macro_rules! state {
 }
 
 fn alone() -> RaftConfig {
-    RaftConfig::new(1, vec![1])
+    patient_config(1, vec![1])
 }
 
 #[derive(Default, Serialize, Deserialize)]

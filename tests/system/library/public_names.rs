@@ -67,8 +67,8 @@ fn an_entry_is_encrypted_with_types_of_this_library_alone() -> Result<(), Box<dy
 /// The state variables of the Raft paper are available through a node's status.
 #[test]
 fn the_papers_state_is_readable() {
-    use amaters_cluster::{LeaderState, RaftConfig, RaftNode, VolatileState};
-    let node = RaftNode::new(RaftConfig::new(1, vec![1])).expect("it starts");
+    use amaters_cluster::{LeaderState, RaftNode, VolatileState};
+    let node = RaftNode::new(ukehi_harness::timeouts::patient_config(1, vec![1])).expect("it starts");
     let index = node.propose("SET a 1").expect("it commits");
     let status = node.status().expect("it answers");
     let volatile: VolatileState = status.volatile_state();

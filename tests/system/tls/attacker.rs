@@ -37,7 +37,7 @@ const ATTACK: Duration = Duration::from_secs(2);
 /// acknowledges entries that it never received, and forwards a command. Returns the number of nodes
 /// that accepted the connection.
 pub(crate) fn forge(cluster: &Processes, posing_as: u64, tls: Option<Tls>) -> usize {
-    let now = Term(cluster.node(cluster.leader()).status().expect("it leads").term);
+    let now = Term(cluster.node(cluster.leader()).awaited_status().term);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let victims: BTreeMap<_, _> = cluster

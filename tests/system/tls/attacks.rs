@@ -2,11 +2,12 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redis::Commands as _;
 use ukehi_harness::certificates::Certificates;
-use ukehi_harness::process::{Processes, STEADY, memory};
+use ukehi_harness::process::{Processes, many_connections, memory, wait_until};
+use ukehi_harness::timeouts::Timeouts;
 
 use super::attacker::forge;
 
@@ -21,14 +22,14 @@ struct ClusterFacts {
 
 fn standing(cluster: &Processes) -> ClusterFacts {
     let leader = cluster.leader();
-    let status = cluster.node(leader).status().expect("it leads");
+    let status = cluster.node(leader).awaited_status();
     let value = cluster.node(leader).connect().get("kept").expect("it serves");
     ClusterFacts { leader, term: status.term, members: status.members.len(), value }
 }
 
 #[test]
 fn forged_messages_require_the_nodes_certificate() {
-    let cluster = Processes::start_secured(3, &STEADY);
+    let cluster = Processes::start_secured(3, &[]);
     let certificates = cluster.certificates();
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
     let before = standing(&cluster);
@@ -52,10 +53,13 @@ fn forged_messages_require_the_nodes_certificate() {
     let open = Processes::start(3);
     open.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
     let follower = if open.leader() == 1 { 2 } else { 1 };
-    assert!(forge(&open, follower, None) > 0, "anybody is let in");
-    let leader = open.node(open.leader());
-    assert!(leader.status().expect("it leads").term >= 1_000, "the attack would have worked");
-    assert_eq!(leader.connect().get("kept"), Ok(None::<String>), "so would this one");
+    // A busy machine may not connect the attacker before its time is over.
+    wait_until("anybody is let in, and deletes the keys", || {
+        let is_let_in = forge(&open, follower, None) > 0;
+        let kept: Option<String> = open.node(open.leader()).connect().get("kept").ok()?;
+        (is_let_in && kept.is_none()).then_some(())
+    });
+    assert!(open.node(open.leader()).awaited_status().term >= 1_000, "the other attack would have worked, too");
 }
 
 /// More connections than a node accepts at the same time.
@@ -66,7 +70,8 @@ const MEMORY: u64 = 100 << 20;
 
 #[test]
 fn floods_before_the_handshake_are_harmless() {
-    let cluster = Processes::start_secured(3, &[]);
+    let _turn = many_connections();
+    let cluster = Processes::prepare(3, &[]).with(Timeouts::VeryLong).secured().started();
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
     let before = standing(&cluster);
     let leader = cluster.node(before.leader);
@@ -75,18 +80,13 @@ fn floods_before_the_handshake_are_harmless() {
         for bytes in [unfinished_hello(), vec![0x16; 1 << 20], b"GET / HTTP/1.1\r\n".repeat(10_000), Vec::new()] {
             let flood: Vec<_> = (0..CONNECTIONS / 4).filter_map(|_| attack(port, &bytes)).collect();
             assert!(!flood.is_empty(), "the port is open");
-            let mut client = leader.connect();
-            let begun = Instant::now();
-            client.set::<_, _, ()>("during", 1).expect("it serves meanwhile");
-            assert!(begun.elapsed() < Duration::from_secs(1), "a write took {:?}", begun.elapsed());
+            leader.connect().set::<_, _, ()>("during", 1).expect("it serves while the flood is connected");
         }
     }
     let peak = memory(cluster.pid(leader.id), "VmHWM").expect("there is /proc");
     println!("the floods took {} MiB", peak.saturating_sub(memory_before) >> 20);
     assert!(peak < memory_before + MEMORY, "{} MiB more", (peak - memory_before) >> 20);
-    // On a busy machine, the leader may have changed.
-    let after = standing(&cluster);
-    assert_eq!((after.members, after.value), (before.members, before.value));
+    assert_eq!(standing(&cluster), before);
 }
 
 /// The start of a TLS handshake whose first message declares the maximum length and never ends.

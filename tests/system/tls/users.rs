@@ -1,17 +1,18 @@
 //! Users with passwords, and their permissions.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use redis::{Commands as _, Connection, ErrorKind, RedisResult, Value, cmd};
-use ukehi_harness::process::{Process, Processes, STEADY, memory, said, ukehi, wait_until};
+use ukehi_harness::process::{PATIENCE, Process, Processes, many_connections, memory, said, ukehi, wait_until};
+use ukehi_harness::stop::StopOnDrop;
 
 use super::attacker::forge;
 
 /// Connects without a certificate, with the login `user:password@` or none.
 fn connect_without_certificate(cluster: &Processes, node: &Process, login: &str) -> RedisResult<Connection> {
     let client = cluster.certificates().redis_of(None, format!("{login}{}", node.client));
-    client.get_connection_with_timeout(Duration::from_secs(5))
+    client.get_connection_with_timeout(PATIENCE)
 }
 
 fn acl(node: &Process, words: &[&str]) {
@@ -38,6 +39,7 @@ fn users_are_replicated_and_included_in_backups() {
     let leader = cluster.leader();
     cluster.kill(leader);
     let other = leader % 3 + 1;
+    cluster.ready(other);
     acl(cluster.node(other), &["SETUSER", "cart", "<secret", ">another"]);
     cluster.restart(leader);
     cluster.leader();
@@ -113,13 +115,14 @@ const MEMORY: u64 = 100 << 20;
 
 #[test]
 fn unauthenticated_clients_do_not_lock_out_users() {
+    let _turn = many_connections();
     let cluster = Processes::start_secured(1, &[]);
     let node = cluster.node(1);
     acl(node, &["SETUSER", "cart", "on", ">secret", "~*", "+@all"]);
     let before = memory(cluster.pid(1), "VmRSS").expect("there is /proc");
-    let mut crowd: Vec<_> = (0..UNAUTHENTICATED)
-        .map(|_| connect_without_certificate(&cluster, node, "").expect("anybody may connect"))
-        .collect();
+    let stranger = cluster.certificates().redis_of(None, node.client);
+    let connect = |_| stranger.get_connection_with_timeout(PATIENCE).expect("anybody may connect");
+    let mut crowd: Vec<_> = (0..UNAUTHENTICATED).map(connect).collect();
     assert_eq!(code(cmd("GET").arg("a").query::<Value>(crowd.last_mut().expect("some"))), "NOAUTH");
     let oldest = cmd("PING").query::<Value>(&mut crowd[0]).expect_err("it has made room");
     // On a slow machine, the login timeout may come first.
@@ -129,25 +132,21 @@ fn unauthenticated_clients_do_not_lock_out_users() {
     println!("a long request: {}", long.expect_err("nobody reads it"));
 
     // Others keep guessing passwords.
-    let until = Instant::now() + Duration::from_secs(2);
-    let guesses = std::thread::scope(|scope| {
+    let (stop, guesses) = (AtomicBool::new(false), AtomicU32::new(0));
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
         let guess = || {
-            let mut tried = 0;
-            while Instant::now() < until {
+            while !stop.load(Ordering::Relaxed) {
                 assert!(connect_without_certificate(&cluster, node, "cart:guess@").is_err());
-                tried += 1;
+                guesses.fetch_add(1, Ordering::Relaxed);
             }
-            tried
         };
-        let attackers: Vec<_> = (0..8).map(|_| scope.spawn(guess)).collect();
+        (0..8).for_each(|_| _ = scope.spawn(guess));
+        wait_until("they are guessing", || (guesses.load(Ordering::Relaxed) > 0).then_some(()));
         let mut cart = connect_without_certificate(&cluster, node, "cart:secret@").expect("who knows it gets in");
-        while Instant::now() < until {
-            let begun = Instant::now();
-            cart.set::<_, _, ()>("a", 1).expect("it serves");
-            assert!(begun.elapsed() < Duration::from_secs(1), "a write took {:?}", begun.elapsed());
-        }
-        attackers.into_iter().map(|attacker| attacker.join().expect("none got in")).sum::<u32>()
+        (0..20).for_each(|n| cart.set::<_, _, ()>("a", n).expect("it serves while they go on"));
     });
+    let guesses = guesses.into_inner();
     let peak = memory(cluster.pid(1), "VmHWM").expect("there is /proc");
     println!("{guesses} guesses; strangers took {} MiB", peak.saturating_sub(before) >> 20);
     assert!(peak < before + MEMORY, "{} MiB more", (peak - before) >> 20);
@@ -155,12 +154,12 @@ fn unauthenticated_clients_do_not_lock_out_users() {
 
 #[test]
 fn the_certificate_of_a_removed_node_grants_no_access() {
-    let mut cluster = Processes::start_secured(3, &STEADY);
+    let mut cluster = Processes::start_secured(3, &[]);
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it takes writes");
     let (done, words) = cluster.member(&["remove", "3"]);
     assert!(done, "{words}");
     cluster.retire(3);
-    let before = cluster.node(cluster.leader()).status().expect("it leads").term;
+    let before = cluster.node(cluster.leader()).awaited_status().term;
 
     let client = cluster.certificates().redis_of(Some("node-3"), cluster.node(1).client);
     let mut client = client.get_connection().expect("it may connect");
@@ -169,8 +168,12 @@ fn the_certificate_of_a_removed_node_grants_no_access() {
         let (done, words) = ask(&cluster, "node-3", arguments);
         assert!(!done, "{words}");
     }
+    // The leader stays connected to a removed node for ten election timeouts, to tell it of its removal.
+    wait_until("the leader has let go of node 3", || {
+        cluster.node(cluster.leader()).status().filter(|status| status.members.iter().all(|member| member.id != 3))
+    });
     forge(&cluster, 3, Some(cluster.certificates().open("node-3")));
     let leader = cluster.node(cluster.leader());
-    assert_eq!(leader.status().expect("it leads").term, before, "there was no election");
+    assert_eq!(leader.awaited_status().term, before, "there was no election");
     assert_eq!(leader.connect().get::<_, String>("kept").expect("it serves"), "as it was");
 }

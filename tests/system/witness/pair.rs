@@ -7,10 +7,12 @@ use ukehi::admin::WitnessView;
 use ukehi_harness::load::{LoadSize, RunningWriters};
 use ukehi_harness::process::{Processes, Version, said, ukehi, wait_until};
 use ukehi_harness::slow_link::SlowLink;
+use ukehi_harness::timeouts::Timeouts;
 
 use super::s3::Bucket;
 
-/// The number of kills of a long run, in which clients write without pauses.
+/// The number of kills of a long run, in which clients write without pauses, and nodes have the
+/// product's timeouts.
 pub(crate) fn kills() -> Option<u64> {
     std::env::var("KILLS").ok().map(|kills| kills.parse().expect("KILLS is a number"))
 }
@@ -32,7 +34,8 @@ impl Pair {
     pub(crate) fn launch(flags: &[&str], version: Version) -> Option<Self> {
         let bucket = Bucket::create()?;
         let url = format!("s3://{}/pair", bucket.name);
-        let mut cluster = Processes::prepare(2, &[&["--segment-size", "4MiB", "--witness", &url], flags].concat());
+        let timeouts = if kills().is_some() { Timeouts::Product } else { Timeouts::default() };
+        let mut cluster = Processes::prepare(2, &[&["--witness", &url], flags].concat()).with(timeouts);
         cluster.add_environment(bucket.variables());
         let links = cluster.slow_links();
         for id in [1, 2] {
@@ -61,8 +64,7 @@ impl Pair {
 
     /// Waits until the load has made further writes.
     pub(crate) fn goes_on(&self) {
-        let before = self.load.acknowledged();
-        wait_until("writes go on", || (self.load.acknowledged() > before + 50).then_some(()));
+        self.load.let_them_write(50);
     }
 
     /// Kills a node, and returns the time until the other one has acknowledged a write.

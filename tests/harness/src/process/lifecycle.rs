@@ -2,10 +2,10 @@
 
 use std::fs::File;
 use std::process::{ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::program::earlier_component;
 use super::{Processes, Version, ukehi, wait_until};
 
 impl Processes {
@@ -20,7 +20,7 @@ impl Processes {
         let errors = log.try_clone().expect("a file can be shared");
         let mut program = ukehi();
         if self.node(id).version == Version::Previous {
-            program.env("UKEHI_TEST_COMPONENT", crate::built::component("ukehi-earlier"));
+            program.env("UKEHI_TEST_COMPONENT", earlier_component());
         }
         let child = program
             .args(self.arguments(id))
@@ -45,14 +45,10 @@ impl Processes {
         kill_process(Pid::from_child(child), signal).expect("the child can be signalled");
     }
 
-    /// Stops a node's process, and waits until it has ended. Returns its exit status, and how long
-    /// it took.
-    pub fn stop(&mut self, id: u64) -> (ExitStatus, Duration) {
-        let began = Instant::now();
+    /// Stops a node's process, and waits until it has ended.
+    pub fn stop(&mut self, id: u64) -> ExitStatus {
         self.signal(id, Signal::TERM);
-        let mut child = self.slot(id).child.take().expect("the node is running");
-        let status = wait_until("the process has ended", || child.try_wait().expect("the child can be asked"));
-        (status, began.elapsed())
+        self.ended(id)
     }
 
     /// The process id of a node.
@@ -65,10 +61,13 @@ impl Processes {
         self.slot(id).child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// Waits until a node's process ends by itself because of an error.
+    /// Waits until a node's process has ended.
     pub fn ended(&mut self, id: u64) -> ExitStatus {
-        let mut child = self.slot(id).child.take().expect("the node was started");
-        wait_until("the process ends by itself", || child.try_wait().expect("the child can be asked"))
+        let slot = &mut self.slot(id).child;
+        let child = slot.as_mut().expect("the node was started");
+        let status = wait_until("the process ends", || child.try_wait().expect("the child can be asked"));
+        *slot = None; // only now, so that a process that does not end is killed on drop
+        status
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ukehi::admin::MemberRoleView;
 
-use super::{Process, Processes, said, ukehi, wait_until};
+use super::{Processes, said, ukehi, wait_until};
 
 impl Processes {
     /// Starts a new node that joins the cluster, and waits until it is a voter.
@@ -13,7 +13,9 @@ impl Processes {
 
     /// Starts a new node that joins the cluster, without waiting.
     pub fn begin_to_join(&mut self, id: u64) {
-        self.nodes.push(Process { joins: true, certificates: self.certificates.clone(), ..Process::new(id) });
+        let certificates = self.certificates.clone();
+        let node = self.add_node(id);
+        (node.joins, node.certificates) = (true, certificates);
         self.restart(id);
     }
 
@@ -30,6 +32,12 @@ impl Processes {
     pub fn retire(&mut self, id: u64) {
         self.stop(id);
         self.nodes.retain(|node| node.id != id);
+    }
+
+    /// Makes the leader hand over to another node.
+    pub fn transfer(&self) {
+        let (done, words) = said(ukehi().args(["transfer", "--admin", &self.admin_addresses()]));
+        assert!(done, "{words}");
     }
 
     /// Runs `ukehi member …` for this cluster. Returns whether it succeeded, and its output.

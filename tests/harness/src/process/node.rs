@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ukehi::admin::StatusView;
 
-use super::ports::free_ports;
 use super::wait_until;
 use crate::certificates::Certificates;
 
@@ -36,13 +35,14 @@ pub struct Process {
     pub(super) certificates: Option<Certificates>,
     pub(super) version: Version,
     pub(super) child: Option<Child>,
+    /// The time limit of its clients for a connection or an answer.
+    pub(crate) patience: Duration,
 }
 
 impl Process {
-    pub(super) fn new(id: u64) -> Self {
-        let [listen, client, admin] = free_ports();
+    pub(super) fn new(id: u64, [listen, client, admin]: [SocketAddr; 3], patience: Duration) -> Self {
         let (reached, version) = (listen, Version::Present);
-        Self { id, listen, reached, client, admin, joins: false, certificates: None, version, child: None }
+        Self { id, listen, reached, client, admin, joins: false, certificates: None, version, child: None, patience }
     }
 
     /// A copy without the process, for use on other threads.
@@ -55,9 +55,14 @@ impl Process {
         self.get("status")?.body_mut().read_json().ok()
     }
 
+    /// The node's status. Waits until it answers.
+    pub fn awaited_status(&self) -> StatusView {
+        wait_until("the node tells its status", || self.status())
+    }
+
     /// The answer of the administration port, if it is a success.
     fn get(&self, path: &str) -> Option<ureq::http::Response<ureq::Body>> {
-        let patience = Duration::from_secs(2);
+        let patience = self.patience;
         let (scheme, agent) = match &self.certificates {
             Some(certificates) => ("https", certificates.agent(patience)),
             None => ("http", ureq::Agent::config_builder().timeout_global(Some(patience)).build().new_agent()),
@@ -91,8 +96,8 @@ impl Process {
             Some(certificates) => certificates.redis(self.client),
             None => redis::Client::open(format!("redis://{}", self.client)).expect("the address is valid"),
         };
-        let connection = client.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
-        connection.set_read_timeout(Some(Duration::from_secs(5))).expect("a time-out can be set");
+        let connection = client.get_connection_with_timeout(self.patience).ok()?;
+        connection.set_read_timeout(Some(self.patience)).expect("a time-out can be set");
         Some(connection)
     }
 }

@@ -12,12 +12,13 @@ pub fn wait_until<T>(what: &str, answer: impl FnMut() -> Option<T>) -> T {
 
 /// Like [`wait_until`], with another time limit.
 pub fn wait_for<T>(patience: Duration, what: &str, mut answer: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + patience;
+    let began = Instant::now();
     loop {
         if let Some(answer) = answer() {
             return answer;
         }
-        assert!(Instant::now() < deadline, "timed out after {patience:?}: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        assert!(began.elapsed() < patience, "timed out after {patience:?}: {what}");
+        // Questions cost processor time, so they become rarer during a long wait.
+        std::thread::sleep((began.elapsed() / 8).clamp(Duration::from_millis(5), Duration::from_millis(100)));
     }
 }

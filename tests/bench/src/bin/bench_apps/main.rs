@@ -12,11 +12,12 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Parser;
-use ukehi_harness::process::{free_ports, wait_until};
+use ukehi_harness::process::{Processes, free_ports, wait_until};
 
 use load::{Load, Protocol};
 use ukehi_harness::apps::{AppCluster, text};
 use ukehi_harness::built::component;
+use ukehi_harness::timeouts::Timeouts;
 
 /// Number of clients that call a hostile app.
 const HOSTILE_CALLERS: usize = 8;
@@ -43,7 +44,7 @@ struct Options {
 
 fn main() -> io::Result<()> {
     let options = Options::parse();
-    let cluster = AppCluster::start(3);
+    let cluster = AppCluster::start_prepared(Processes::prepare(3, &[]).with(Timeouts::Product));
     cluster.app(&["deploy", text(&component("app-hello")), "--name", "hello"]);
     cluster.app(&["deploy", text(&component("counter"))]);
     cluster.app(&["deploy", text(&component("counter")), "--name", "single", "--single-operations"]);

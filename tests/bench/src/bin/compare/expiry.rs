@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::ensure;
 use ukehi_harness::process::{Process, Processes, wait_until};
+use ukehi_harness::timeouts::Timeouts;
 
 use crate::{MachineInfo, MedianAndRange};
 
@@ -29,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(crate) fn measure(runs: u32) -> anyhow::Result<()> {
     println!("{KEYS} keys, {CLIENTS} clients, on {}\n", MachineInfo::look());
     println!("run   slowest before   while they expire   half of the requests take");
-    let cluster = Processes::start(3);
+    let cluster = Processes::prepare(3, &["--segment-size", "4MiB"]).with(Timeouts::Product).started();
     let (mut before, mut meanwhile) = (Vec::new(), Vec::new());
     for run in 1..=runs {
         let begin = SystemTime::now() + FILL;

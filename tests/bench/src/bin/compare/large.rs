@@ -24,6 +24,7 @@ use ukehi::admin::SnapshotView;
 use ukehi_harness::damage::snapshots;
 use ukehi_harness::process::{Process, Processes, memory, wait_for};
 use ukehi_harness::stop::StopOnDrop;
+use ukehi_harness::timeouts::Timeouts;
 
 use crate::outage::PauseMeter;
 use crate::{MachineInfo, MedianAndRange, Options};
@@ -42,7 +43,7 @@ const NEWCOMER: u64 = 2;
 pub(crate) fn measure(options: &Options, home: &Path) -> anyhow::Result<()> {
     let encryption = if options.no_encryption { "not encrypted" } else { "encrypted" };
     println!("{} MiB in values of {VALUE_BYTES} bytes, {encryption}, on {}", options.mib, MachineInfo::look());
-    let mut cluster = Processes::prepare_in(home, 1, &[]);
+    let mut cluster = Processes::prepare_in(home, 1, &[]).with(Timeouts::Product);
     if options.no_encryption {
         cluster.set_encryption(&["--no-encryption"]);
     }

@@ -1,7 +1,8 @@
 //! Compares durable writes of Ukehi's nodes with another system on the same machine, or with what
 //! the machine allows ([`limit`]), in alternating runs. Also measures interruptions of writes when
 //! the leader or the members change ([`outage`]), the journal alone ([`wal`]), the cost of a large
-//! state ([`large`], [`many_keys`]), and a million keys that expire together ([`expiry`]).
+//! state ([`large`], [`many_keys`]), a million keys that expire together ([`expiry`]), and small
+//! requests beside [`heavy`] clients.
 //!
 //! The result is a ratio, since absolute numbers vary between machines and over time. To be fair to
 //! both systems:
@@ -27,6 +28,7 @@ mod clients;
 mod core;
 mod etcd;
 mod expiry;
+mod heavy;
 mod large;
 mod limit;
 mod many_keys;
@@ -42,7 +44,7 @@ use systems::{Encryption, System, UkehiLoad};
 use watchers::WATCHERS;
 
 /// The options that select something else than a comparison.
-const OTHER_MEASUREMENTS: [&str; 7] = ["failover", "outage", "wal", "core", "large", "expiry", "keys"];
+const OTHER_MEASUREMENTS: [&str; 8] = ["failover", "outage", "wal", "core", "large", "expiry", "keys", "heavy"];
 
 /// Compares durable writes of Ukehi's nodes with another system, in alternating runs
 #[derive(Debug, Parser)]
@@ -86,6 +88,10 @@ struct Options {
         value_parser = clap::value_parser!(u64).range(1..=100_000_000)
     )]
     keys: Option<u64>,
+    /// Measures the latency of small requests beside clients that leave large answers unread, or
+    /// write large values
+    #[arg(long, conflicts_with_all = ["against", "failover", "outage", "wal", "core", "large", "expiry", "keys"])]
+    heavy: bool,
     /// The size of the state for `--large`, in MiB
     #[arg(long, default_value_t = 1024, requires = "large", value_parser = clap::value_parser!(u64).range(16..=16_384))]
     mib: u64,
@@ -187,11 +193,15 @@ fn main() -> ExitCode {
         _ if options.large => home().and_then(|home| large::measure(&options, &home)),
         _ if let Some(keys) = options.keys => home().and_then(|home| many_keys::measure(keys, &home)),
         _ if options.expiry => expiry::measure(options.runs.unwrap_or(5)),
+        _ if options.heavy => {
+            heavy::measure(options.seconds);
+            Ok(())
+        }
         (Some(event), _) => outage::measure(event, options.runs.unwrap_or(20), options.clients),
         (None, Some(rival)) => compare_all(&options, rival),
-        (None, None) => {
-            Err(anyhow::anyhow!("expected --against, --failover, --outage, --wal, --core, --large, --keys or --expiry"))
-        }
+        (None, None) => Err(anyhow::anyhow!(
+            "expected --against, --failover, --outage, --wal, --core, --large, --keys, --expiry or --heavy"
+        )),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use ukehi_harness::process::{Processes, memory, wait_for};
+use ukehi_harness::timeouts::Timeouts;
 
 use crate::MachineInfo;
 use crate::systems::{System, wait_for_writes};
@@ -32,7 +33,7 @@ pub(crate) fn measure(keys: u64, home: &Path) -> anyhow::Result<()> {
 }
 
 fn measure_ukehi(keys: u64, home: &Path) -> anyhow::Result<()> {
-    let mut cluster = Processes::prepare_in(home, 3, &[]);
+    let mut cluster = Processes::prepare_in(home, 3, &[]).with(Timeouts::Product);
     (1..=3).for_each(|id| cluster.restart(id));
     fill(cluster.node(cluster.leader()).client, keys)?;
     cluster.settled();

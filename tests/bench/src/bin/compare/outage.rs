@@ -1,5 +1,5 @@
-//! Measures how long writes are interrupted by a failed leader, a leadership transfer, and a change
-//! of the members.
+//! Measures how long writes are interrupted by a failed leader, a leadership transfer, a change of
+//! the members, and a rolling restart.
 //!
 //! Clients write in closed loops, spread over three nodes, and switch to another node if theirs
 //! fails. An outage is the longest time without an acknowledged write of any client, from the event
@@ -10,8 +10,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+use ukehi_harness::counting_clients::CountingClients;
 use ukehi_harness::process::{Process, Processes};
 use ukehi_harness::stop::StopOnDrop;
+use ukehi_harness::timeouts::Timeouts;
 
 use crate::MedianAndRange;
 
@@ -24,6 +26,8 @@ pub(crate) enum OutageCause {
     Transfer,
     /// A fourth node starts, catches up and becomes a voter; then it is removed again
     Member,
+    /// All nodes are restarted in turn. The outage is the longest pause of any single client
+    Restart,
 }
 
 impl OutageCause {
@@ -32,6 +36,7 @@ impl OutageCause {
         match self {
             Self::Kill => &["the leader is killed"],
             Self::Transfer => &["the leader hands over"],
+            Self::Restart => &["all nodes are restarted in turn"],
             Self::Member => &["a voter is added", "a voter is removed"],
         }
     }
@@ -46,7 +51,7 @@ const PATIENCE: Duration = Duration::from_millis(1000);
 
 /// Runs the events under load, and prints each outage and their median.
 pub(crate) fn measure(event: OutageCause, times: u32, clients: u32) -> anyhow::Result<()> {
-    let mut cluster = Processes::start(3);
+    let mut cluster = Processes::prepare(3, &["--segment-size", "4MiB"]).with(Timeouts::Product).started();
     let pulse = PauseMeter::new();
     let stop = AtomicBool::new(false);
     let nodes: Vec<Process> = cluster.nodes().iter().map(Process::address).collect();
@@ -84,6 +89,7 @@ fn happen(event: OutageCause, run: u32, cluster: &mut Processes, pulse: &PauseMe
             vec![outage]
         }
         OutageCause::Transfer => vec![pulse.during(|| transfer(cluster.node(leader)))?],
+        OutageCause::Restart => vec![restart_all(cluster)?],
         OutageCause::Member => {
             let newcomer = 3 + u64::from(run); // an id that has not been used before
             let added = pulse.during(|| {
@@ -99,6 +105,19 @@ fn happen(event: OutageCause, run: u32, cluster: &mut Processes, pulse: &PauseMe
     let milliseconds: Vec<_> = outages.iter().map(|outage| format!("{:>7.0} ms", outage.as_secs_f64() * 1e3)).collect();
     println!("{run:>3}  {}", milliseconds.join("  "));
     Ok(outages)
+}
+
+/// Returns the longest pause of some further clients, none of which may get an error.
+fn restart_all(cluster: &mut Processes) -> anyhow::Result<Duration> {
+    let clients = CountingClients::start(cluster.nodes(), 32);
+    for id in 1..=3 {
+        cluster.stop(id);
+        cluster.restart(id);
+        cluster.ready(id);
+    }
+    let report = clients.stop();
+    anyhow::ensure!(report.errors.is_empty(), "clients have noticed the restarts: {:?}", report.errors);
+    Ok(report.longest_pause)
 }
 
 fn remove(cluster: &Processes, node: u64) -> anyhow::Result<()> {

@@ -12,6 +12,7 @@ use std::process::{Command, ExitCode};
 use clap::Parser;
 use tempfile::TempDir;
 use ukehi_harness::process::Processes;
+use ukehi_harness::timeouts::Timeouts;
 
 mod expected;
 mod outcome;
@@ -63,7 +64,10 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (expected, cluster) = (ExpectedFailures::read(), Processes::start(3));
+    let (expected, cluster) = (
+        ExpectedFailures::read(),
+        Processes::prepare(3, &["--segment-size", "4MiB"]).with(Timeouts::Product).started(),
+    );
     let mut surprises = 0;
     for (unit, node) in options.units.iter().zip(cluster.nodes().iter().cycle()) {
         let outcome = match run(copy.path(), unit, &node.client.ip().to_string(), node.client.port()) {

@@ -12,6 +12,7 @@ use clap::Parser;
 use ukehi_harness::greedy::GreedyClients;
 use ukehi_harness::load::{ExpectedValues, LoadSize, RunningWriters};
 use ukehi_harness::process::Processes;
+use ukehi_harness::timeouts::Timeouts;
 
 mod faults;
 mod overwrite;
@@ -60,7 +61,7 @@ fn soak(options: &Options) -> bool {
         options.clients,
         FLAGS.join(" ")
     );
-    let mut cluster = Processes::prepare(3, &FLAGS);
+    let mut cluster = Processes::prepare(3, &FLAGS).with(Timeouts::Product);
     let mut faults = FaultInjector::new(seed, &mut cluster);
     for id in 1..=3 {
         cluster.restart(id);

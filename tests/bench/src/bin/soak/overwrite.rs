@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ukehi_harness::load::{LoadSize, RunningWriters};
 use ukehi_harness::process::{Process, Processes};
+use ukehi_harness::timeouts::Timeouts;
 
 use crate::{FLAGS, Options, REPORT_EVERY, count_lost};
 
@@ -19,7 +20,7 @@ const ENOUGH_SNAPSHOTS: f64 = 5.0;
 pub(crate) fn run(options: &Options) -> bool {
     let size = LoadSize { writers: options.clients.into(), keys: 64, value: 16 << 10 };
     println!("{} minutes, {} clients, the same {} keys", options.minutes, options.clients, size.writers * size.keys);
-    let cluster = Processes::start_with(3, &FLAGS);
+    let cluster = Processes::prepare(3, &FLAGS).with(Timeouts::Product).started();
     let load = RunningWriters::start(cluster.nodes(), size);
     let half = Duration::from_secs(options.minutes * 30);
     let first = watch(&cluster, &load, half);
