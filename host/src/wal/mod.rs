@@ -41,6 +41,7 @@ mod space;
 mod writer;
 
 pub(crate) mod disk;
+pub(crate) mod held_lock;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,7 +1,7 @@
 //! The thread that writes the journal, in groups according to [`SyncMode`].
 
 use std::fmt;
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{OpenOptions, TryLockError};
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,7 @@ use amaters_cluster_core::{GroupId, Operation, Ticket};
 use super::disk::{self, Disk, SystemDisk};
 use super::encoder::{JournalEncoder, RecordGroup};
 use super::error::{Damage, WalError};
+use super::held_lock::HeldLock;
 use super::journal::Journal;
 use super::policy::{self, OpenedJournal};
 use super::reader::Located;
@@ -31,7 +32,7 @@ pub struct WalWriter {
     space: SpaceMonitor,
     thread: Option<JoinHandle<()>>,
     /// Held while the thread may write.
-    _lock: Option<File>,
+    _lock: Option<HeldLock>,
 }
 
 /// The destination of submissions.
@@ -46,12 +47,12 @@ enum SubmissionTarget {
 
 /// Locks a journal's directory. The operating system releases the lock when the file is closed,
 /// even if the process crashes.
-fn lock(dir: &Path) -> Result<File, WalError> {
+fn lock(dir: &Path) -> Result<HeldLock, WalError> {
     let path = dir.join("lock");
     let opened = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = opened.map_err(WalError::io("write to", &path))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(HeldLock(file)),
         Err(TryLockError::WouldBlock) => Err(WalError::InUse { path: dir.to_owned() }),
         Err(TryLockError::Error(error)) => Err(WalError::io("lock", &path)(error)),
     }

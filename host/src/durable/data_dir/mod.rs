@@ -20,6 +20,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use amaters_cluster_core::ClusterId;
 
 use crate::wal::disk::{create_dir, is_full};
+use crate::wal::held_lock::HeldLock;
 
 mod error;
 mod identity;
@@ -43,7 +44,7 @@ pub struct DataDir {
     identity: Identity,
     membership: Mutex<ClusterFacts>,
     /// The operating system releases the lock when the file is closed, even if the process crashes.
-    _lock: File,
+    _lock: HeldLock,
 }
 
 impl DataDir {
@@ -62,7 +63,7 @@ impl DataDir {
         if path.join("node.json").exists() {
             return Err(DataDirError::OfNpm { path: path.to_owned() });
         }
-        let lock = lock(path)?; // a restore in progress holds it
+        let lock = HeldLock(lock(path)?); // a restore in progress holds it
         if path.join(RESTORING).exists() {
             return Err(DataDirError::Restoring { path: path.to_owned() });
         }
