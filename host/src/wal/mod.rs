@@ -58,7 +58,7 @@ pub use record::{Body, Record};
 pub use writer::WalWriter;
 
 /// The former name of [`JournalHealth`].
-#[deprecated(since = "0.3.0", note = "renamed to `JournalHealth`")]
+#[deprecated(since = "0.2.1", note = "renamed to `JournalHealth`")]
 pub type Verdict = JournalHealth;
 
 /// Called on the journal's thread, either with the last durable ticket (under [`SyncMode::System`],
