@@ -1,6 +1,9 @@
 //! Bounds for the processor's work for a write, so that speed does not decay unnoticed. Times
 //! depend on the machine and on other programs. The numbers of instructions and allocations depend
 //! on the code alone, apart from what `REFERENCE` corrects.
+//!
+//! The figures are those of `profile.toml`, which leaves wasmtime and other dependencies unoptimised.
+//! A release needs fewer instructions, above all for calls into the sandbox.
 
 use std::fs;
 use std::io::Write as _;
@@ -29,17 +32,17 @@ static SCALE: LazyLock<Option<f64>> =
     LazyLock::new(|| measure("reference", 4096).map(|cost| cost.instructions / REFERENCE));
 
 /// A write of many clients, at all three nodes together.
-const OF_MANY_CLIENTS: Cost = Cost { instructions: 19_960.0, allocations: 8.3 };
+const OF_MANY_CLIENTS: Cost = Cost { instructions: 22_030.0, allocations: 8.3 };
 
 /// The same in the sandbox, without encryption. The allocations are those of the host.
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-const IN_SANDBOX: Cost = Cost { instructions: 32_430.0, allocations: 5.9 };
+const IN_SANDBOX: Cost = Cost { instructions: 53_000.0, allocations: 5.9 };
 
 /// A write of a single client, for which the nodes wake up eleven times.
-const OF_ONE_CLIENT: Cost = Cost { instructions: 105_840.0, allocations: 75.7 };
+const OF_ONE_CLIENT: Cost = Cost { instructions: 110_910.0, allocations: 75.7 };
 
 /// A write to the key-value map, including the encoding of the command, and the prefetch.
-const OF_MAP: Cost = Cost { instructions: 5038.0, allocations: 4.1 };
+const OF_MAP: Cost = Cost { instructions: 5877.0, allocations: 4.1 };
 
 #[test]
 #[ignore = "needs valgrind and optimised code: `cargo xtask cost`"]
