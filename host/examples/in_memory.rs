@@ -1,7 +1,7 @@
 //! Measures how many writes per second three in-memory nodes commit with a given number of clients
 //! (default 64). `cargo xtask js --speed` compares this with three nodes in Node.js.
 //!
-//! `cargo run --release --example in_memory -- 64`
+//! `cargo run --release --package amaters-cluster --example in_memory -- 64`
 
 use std::error::Error;
 use std::time::{Duration, Instant};

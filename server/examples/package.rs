@@ -6,7 +6,7 @@
 //!
 //! ```sh
 //! cargo run --release --package ukehi --example package -- /tmp/ukehi
-//! UKEHI_COMPILED=/tmp/ukehi/component cargo build --release
+//! UKEHI_COMPILED=/tmp/ukehi/component cargo build --release --package ukehi
 //! ```
 
 use std::error::Error;

@@ -109,7 +109,7 @@ fn wasmclouds_compare_and_swap_works() {
 /// Runs each program against another node of a cluster.
 fn run_all(programs: &[PathBuf], installed: Result<(), String>, run: impl Fn() -> Command) {
     if let Err(reason) = installed {
-        return skip(&format!("{} programs of tests/clients", programs.len()), &reason);
+        return skip(&format!("{} programs of tests/system/clients", programs.len()), &reason);
     }
     let cluster = Processes::start(3);
     let urls: Vec<_> = cluster.nodes().iter().map(|node| format!("redis://{}", node.client)).collect();

@@ -46,5 +46,6 @@ mod storage;
 mod tls;
 mod transactions;
 mod uneven_memory;
+mod version;
 mod watch;
 mod witness;

@@ -4,3 +4,5 @@
 //! with all that depends on it, if they change. Every quick build selects this package, which asks
 //! for the features of all of them. A test in `xtask/src/quick_build.rs` names those that are
 //! missing.
+//!
+//! Releases and benchmarks select `--package ukehi`, so that they get no features that only tests need.

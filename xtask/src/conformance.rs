@@ -61,7 +61,7 @@ pub(crate) fn test_hosts() -> Result<()> {
 }
 
 /// Checks that the suite notices each deliberate fault. This tests the suite, not the hosts, so
-/// `cargo xtask test` leaves it out.
+/// `cargo xtask test --all` leaves it out.
 fn test_faulty_hosts() -> Result<()> {
     let hosts = hosts()?;
     let Some(host) = hosts.iter().find(|host| host.name == "Node.js") else { return Ok(()) };

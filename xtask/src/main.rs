@@ -156,10 +156,12 @@ fn main() -> ExitCode {
 }
 
 fn run_task(task: Task) -> Result<()> {
-    // Simulation, model checking and fuzzing compile the core natively, and need no WebAssembly
-    // toolchain.
-    if !matches!(task, Task::Sim(_) | Task::Model(_) | Task::Fuzz { .. }) {
-        setup::setup()?;
+    match task {
+        // These compile the core natively, and need no WebAssembly toolchain.
+        Task::Sim(_) | Task::Model(_) | Task::Fuzz { .. } => {}
+        // These build the components of the tests, also if that of the node is given.
+        Task::Test(_) | Task::Bench(_) | Task::Soak(_) | Task::Compat(_) => setup::toolchain()?,
+        _ => setup::setup()?,
     }
     match task {
         Task::Setup => Ok(()),

@@ -53,7 +53,9 @@ mod tests {
     #[test]
     fn no_dependency_is_built_again_with_other_features() {
         let of_tests = dependencies(&["--workspace"], "normal,build,dev");
-        let others = [(&DEMO[..], "no-dev"), (&[], "no-dev"), (&PRODUCTS, "normal,build,dev")];
+        let units = [&PRODUCTS[..], &crate::test::NO_UNIT_TESTS].concat();
+        let others =
+            [(&DEMO[..], "no-dev"), (&[], "no-dev"), (&PRODUCTS, "normal,build,dev"), (&units, "normal,build,dev")];
         for (selection, kinds) in others {
             let built = dependencies(selection, kinds);
             assert!(built.iter().any(|package| package.starts_with("wasmtime v")), "{built:#?}");

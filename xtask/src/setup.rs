@@ -11,11 +11,15 @@ use crate::guest::{HOW_TO_SET_UP, TARGET, Toolchain};
 /// The compiler, the sources of its standard library, and a linker for WebAssembly.
 const DEBIAN_PACKAGES: [&str; 4] = ["rustc-web", "rust-web-src", "cargo-web", "lld-22"];
 
-/// Returns once a toolchain can build the component. Never prompts. Prints each command that it
-/// runs.
+/// As [`toolchain`], unless the environment says that the node's component is not to be built.
 pub(crate) fn setup() -> Result<()> {
     let given = ["UKEHI_COMPONENT", "UKEHI_SKIP_COMPONENT"].iter().any(|variable| env::var_os(variable).is_some());
-    if given || Toolchain::find().is_some() {
+    if given { Ok(()) } else { toolchain() }
+}
+
+/// Returns once a toolchain can build components. Never prompts. Prints each command that it runs.
+pub(crate) fn toolchain() -> Result<()> {
+    if Toolchain::find().is_some() {
         return Ok(());
     }
     for install in [with_rustup, with_apt] {

@@ -15,8 +15,8 @@ use crate::{apps, cargo, conformance, container, git_dependency, js, package, py
 #[derive(clap::Args)]
 pub(crate) struct TestOptions {
     /// Adds the tests that need more than Rust: the npm and Python packages, the conformance suite,
-    /// apps of other toolchains, containers, a browser, the git URL, released data, and counts of
-    /// instructions. Installs what it can, and names what it skips
+    /// apps of other toolchains, containers, a browser, the git URL, released data, counts of
+    /// instructions, and long unit tests. Installs what it can, and names what it skips
     #[arg(long, conflicts_with = "args")]
     all: bool,
     /// With --all: leaves out the tests that run without --all
@@ -30,6 +30,10 @@ pub(crate) struct TestOptions {
 /// System tests mostly wait for timers, disks and other processes, so more of them run at once than
 /// a small machine has processors.
 const SYSTEM_THREADS: &str = "--test-threads=6";
+
+/// Leaves out the packages whose tests have steps of their own.
+pub(crate) const NO_UNIT_TESTS: [&str; 3] =
+    ["--exclude=released-api*", "--exclude=ukehi-cost", "--exclude=ukehi-system-tests"];
 
 /// The scripts that check the program against what was released, below `tests/released`.
 const RELEASED: [&str; 3] = ["0.2.0/data/check.py", "0.2.1/data/check.py", "0.2.1/data/surface.py"];
@@ -62,14 +66,16 @@ fn test_selected(args: &[OsString]) -> Result<()> {
     Ok(())
 }
 
-/// The tests of `cargo test --workspace`.
+/// The tests that need only Rust.
 fn test_rust(steps: &mut StepTimes) {
     let test =
         |packages: &[&str], args: &[&str]| run(cargo_test(packages)?.args(["--quiet", "--no-fail-fast"]).args(args));
     steps.check("build the tests of the core", || run(cargo_test(&CORE_TESTS)?.arg("--no-run")));
     steps.check("test the core", || test(&CORE_TESTS, &[]));
-    steps.check("run the unit tests, and programs of released versions", || {
-        test(&PRODUCTS, &["--exclude", "ukehi-system-tests"])
+    steps.check("run the unit tests", || test(&PRODUCTS, &NO_UNIT_TESTS));
+    // One by one, since these programs can't be changed, and some of them expect no election.
+    steps.check("run the programs of released versions", || {
+        test(&PRODUCTS, &["--test", "api", "--", "--test-threads=1"])
     });
     steps.check("run the system tests", || test(&PRODUCTS, &["--test", "system", "--", SYSTEM_THREADS]));
 }
@@ -94,8 +100,7 @@ fn test_others(steps: &mut StepTimes) -> Result<()> {
         steps.check("use the library from a git URL", git_dependency::test_if_possible);
         steps.check("count the instructions of a write", cost);
         steps.check("run the long unit tests", || {
-            let others = ["--exclude", "ukehi-cost", "--exclude", "ukehi-system-tests"];
-            run(cargo_test(&PRODUCTS)?.args(others).args(["--quiet", "--tests", "--", "--ignored"]))
+            run(cargo_test(&PRODUCTS)?.args(NO_UNIT_TESTS).args(["--quiet", "--tests", "--", "--ignored"]))
         });
     });
     Ok(())

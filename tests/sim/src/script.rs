@@ -2,7 +2,7 @@
 //!
 //! The format is goldenscript's: commands, `---`, output. Each node has its own clock, nothing
 //! happens without a command, and writes are durable at once unless the disk is stalled.
-//! `UPDATE_GOLDENFILES=1 cargo test --test scripts` replaces the output; review it.
+//! `UPDATE_GOLDENFILES=1 cargo test -p ukehi-core-tests scripts::` replaces the output; review it.
 //!
 //! | command | effect |
 //! |---|---|

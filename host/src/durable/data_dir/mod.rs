@@ -43,7 +43,7 @@ pub struct DataDir {
     path: PathBuf,
     identity: Identity,
     membership: Mutex<ClusterFacts>,
-    /// The operating system releases the lock when the file is closed, even if the process crashes.
+    /// Released on drop, and by the operating system if the process crashes.
     _lock: HeldLock,
 }
 

@@ -98,7 +98,7 @@ impl System {
             Some(program) => PathBuf::from(program),
             None => std::env::current_exe()?.with_file_name("ukehi"),
         };
-        anyhow::ensure!(program.is_file(), "{} is missing: run `cargo build --release` first", program.display());
+        anyhow::ensure!(program.is_file(), "{} is missing: `cargo xtask bench` builds it", program.display());
         Ok(Self { kind: SystemKind::Ukehi { engine, load, encryption }, program })
     }
 
