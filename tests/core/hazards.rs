@@ -73,7 +73,7 @@ const ROWS: &[&str] = &[
     "h75_a_node_is_ready_if_reads_and_writes_would_succeed",
     "h76_different_lists_of_initial_members_are_reported_and_can_be_corrected",
     "h77_a_client_leaves_a_removed_node",
-    "h78_writes_resume_at_once_when_all_links_are_restored",
+    "h78_writes_resume_on_new_connections_when_all_links_are_restored",
     "h79_a_single_node_becomes_leader_at_once",
     "h80_new_features_wait_for_the_last_upgrade",
 ];

@@ -134,10 +134,7 @@ mod tests {
         fs::write(path, &expected).expect("there is room");
         let (mut file, mut end) = (DirectFile::open(path).expect("it is there"), 0);
         if refuses {
-            // This file accepts a number, and fails other writes with the error of a file system
-            // without direct I/O.
-            file.direct =
-                Some(File::options().write(true).open("/proc/self/oom_score_adj").expect("every process has one"));
+            file.direct = Some(refusing_file());
         }
         for &(start, length, byte) in writes {
             // Most writes start where the last one ended, and fill their last block.
@@ -152,6 +149,19 @@ mod tests {
             end = (start + length).min(BYTES);
         }
         assert!(fs::read(path).expect("it is there") == expected, "the file holds something else");
+    }
+
+    /// A file that accepts a number, and fails other writes with the error of a file system without
+    /// direct I/O.
+    fn refusing_file() -> File {
+        use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+
+        // Whenever another test loads a key, core dumps are disabled, and the file then belongs to root.
+        let open = || {
+            set_dumpable_behavior(DumpableBehavior::Dumpable).expect("a process may allow that");
+            File::options().write(true).open("/proc/self/oom_score_adj").ok()
+        };
+        std::iter::repeat_with(open).take(1000).flatten().next().expect("every process has this file")
     }
 
     proptest! {

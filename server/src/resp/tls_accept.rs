@@ -10,8 +10,9 @@ use tokio::time::timeout;
 use super::close::CloseReason;
 
 /// Maximum number of connections that have not finished the TLS handshake or the login. The oldest
-/// is closed for a new one. Each may use 64 KiB.
-pub(super) const MAX_UNAUTHENTICATED: usize = 512;
+/// is closed for a new one. Each may use 64 KiB. Unit tests have both ends of each connection, and
+/// may be limited to 1,024 files.
+pub(super) const MAX_UNAUTHENTICATED: usize = if cfg!(test) { 128 } else { 512 };
 
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
