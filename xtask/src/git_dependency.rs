@@ -99,10 +99,6 @@ fn run_program(checkout: &Path, folder: &Path) -> Result<()> {
     let target = target_dir()?;
     let mut build = cargo(&project, "build");
     build.args(["--quiet", "--workspace", "--bin", "program", "--target-dir"]).arg(&target);
-    // The library itself is built for this test alone.
-    for name in ["amaters-cluster-core", "ukehi-kv"] {
-        build.arg("--config").arg(format!("profile.dev.package.{name}.opt-level=0"));
-    }
     output_of(build.env("UKEHI_COMPONENT", target.join(package::COMPONENTS[0])))?;
     let mut program = Command::new(quick_build::path_of("program")?);
     let output = output_of(program.current_dir(&project).env("PROBE", apps::rust("keyvalue-probe")?))?;

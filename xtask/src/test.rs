@@ -130,6 +130,8 @@ fn test_released_data() -> Result<()> {
 
 fn cargo_test(packages: &[&str]) -> Result<Command> {
     let mut test = cargo("test");
+    // The profile `test` optimises the core, so all that depends on it would be built again.
+    test.args(["--profile", if packages == CORE_TESTS { "test" } else { "dev" }]);
     test.args(packages).env("UKEHI", quick_build::path_of("ukehi")?); // for the programs of released versions
     Ok(test)
 }
