@@ -63,7 +63,8 @@ impl StopSignals {
         *self.received.borrow_and_update()
     }
 
-    /// Limits the time for stopping to [`LONGEST_STOP`], or to a shorter one after another signal.
+    /// Limits the time for stopping to [`LONGEST_STOP`], or to a shorter one after another signal. A
+    /// signal has the same effect.
     ///
     /// While it stops, the node waits for its disk. No acknowledged write is lost: it was durable
     /// before it was acknowledged, and the next start reads the journal as after a crash.
@@ -79,11 +80,13 @@ fn forward(
     mut phases: watch::Receiver<Phase>,
 ) {
     runtime.block_on(async {
-        loop {
-            let signal = tokio::select! {
-                signal = signals.next() => signal,
-                _ = phases.wait_for(|phase| *phase == Phase::Stopping) => break,
-            };
+        // The stop begins here with the first signal, so that a second one counts however soon it comes.
+        let first = tokio::select! {
+            biased;
+            _ = phases.wait_for(|phase| *phase == Phase::Stopping) => None,
+            signal = signals.next() => Some(signal),
+        };
+        if let Some(signal) = first {
             if *phases.borrow() == Phase::Starting {
                 tracing::info!("stopping before the node is up: {signal}");
                 exit(0);
