@@ -1,7 +1,7 @@
 //! Heavy clients must hold up neither others nor the cluster. `cargo xtask bench --heavy` measures
 //! the latencies beside them.
 
-use ukehi_harness::greedy::{GreedyClients, LargeWriters, write_and_read};
+use ukehi_harness::greedy::{GreedyClients, LargeWriters, large_request, write_and_read};
 use ukehi_harness::process::{Processes, many_connections, memory, wait_until};
 use ukehi_harness::timeouts::Timeouts;
 
@@ -21,7 +21,12 @@ fn h65_unread_large_answers_do_not_hold_up_others() {
     let let_go = || leader.metric("amaters_cluster_client_closes_total{reason=\"crowded_out\"}");
     wait_until("those who take nothing are let go", || {
         write_and_read(&mut client, 0);
-        let_go().filter(|count| *count > 0.0)
+        let count = let_go().filter(|count| *count > 0.0);
+        if count.is_none() {
+            // They stay while nobody waits for their memory, and on a slow machine the others have given up.
+            let _ = large_request().exec(&mut leader.connect());
+        }
+        count
     });
     (1..=10).for_each(|value| write_and_read(&mut client, value));
     let gone = wait_until("the node tells its metrics", let_go);

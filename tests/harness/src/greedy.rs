@@ -33,11 +33,7 @@ impl GreedyClients {
 
     /// Connects `clients` clients, each of which requests `mib` MiB at once.
     pub fn come(node: &Process, clients: usize, mib: usize) -> Self {
-        let mut request = redis::cmd("MGET");
-        (0..NAMED).for_each(|number| {
-            request.arg(name(number % VALUES));
-        });
-        let requests = request.get_packed_command().repeat(mib.div_ceil(NAMED));
+        let requests = large_request().get_packed_command().repeat(mib.div_ceil(NAMED));
         let ask = || {
             let mut client = TcpStream::connect(node.client)?;
             client.write_all(&requests)?;
@@ -45,6 +41,13 @@ impl GreedyClients {
         };
         Self { _clients: (0..clients).map(|_| ask().expect("the node takes clients")).collect() }
     }
+}
+
+/// A request whose answer has the maximum size.
+pub fn large_request() -> redis::Cmd {
+    let mut request = redis::cmd("MGET");
+    request.arg((0..NAMED).map(|number| name(number % VALUES)).collect::<Vec<_>>());
+    request
 }
 
 fn name(number: usize) -> String {
