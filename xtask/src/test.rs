@@ -13,6 +13,7 @@ use crate::{apps, cargo, conformance, container, git_dependency, js, package, py
 
 /// Options of `cargo xtask test`.
 #[derive(clap::Args)]
+#[command(override_usage = "cargo xtask test [ARGS]...\n       cargo xtask test --all [--skip-rust]")]
 pub(crate) struct TestOptions {
     /// Adds the tests that need more than Rust: the npm and Python packages, the conformance suite,
     /// apps of other toolchains, containers, a browser, the git URL, released data, counts of

@@ -55,7 +55,7 @@ pub(super) struct DemoOptions {
 
 /// The build that the figures are from.
 const BUILD: &str = if cfg!(debug_assertions) {
-    "quick, and several times slower than a release build: `cargo run --release -p ukehi -- demo`"
+    "quick. For the figures of a release, run `cargo run --release -p ukehi -- demo`"
 } else {
     "release"
 };
