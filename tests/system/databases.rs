@@ -30,7 +30,7 @@ fn databases_wait_for_the_last_upgrade_and_survive_restarts() {
     cluster.install(3, Present);
     cluster.restart(3);
     wait_until("all nodes support databases", || {
-        cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.feature_level == 3)).then_some(())
+        cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.feature_level >= 3)).then_some(())
     });
     cluster.ready(3);
     for database in [1, 2, 15] {

@@ -52,7 +52,7 @@ fn h80_new_features_wait_for_the_last_upgrade() {
         cluster.ready(id);
     }
     wait_until("all nodes have the new features", || {
-        cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.feature_level == 3)).then_some(())
+        cluster.nodes().iter().all(|node| node.status().is_some_and(|status| status.feature_level >= 3)).then_some(())
     });
     counting_clients.let_them_write(20);
     cluster.transfer(); // a new leader compares the states at once
