@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use amaters_cluster_core::NodeId;
+use amaters_cluster_core::addresses::Admission;
+use amaters_cluster_core::{ClusterId, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -16,12 +17,17 @@ use super::connection_limit::{ConnectionLimit, ConnectionSlot};
 use super::frame::{FrameDecoder, FrameError};
 use super::handshake::{ConnectionPurpose, LocalIdentity, PeerIdentity, Refusal};
 use super::metrics::{Direction, PeerTraffic};
+use super::peer::Peer;
+use super::peers::Visit;
 use super::{Deliver, TransportLimits, TransportState, handshake};
 use crate::tls::{Admit, Identity, Role, Socket};
 
 /// The pause after a failed accept. The usual cause, a lack of file descriptors, does not disappear
 /// at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How often the decision about a guest that waits is made again.
+const ADMISSION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Accepts connections until the task is cancelled.
 pub(super) async fn run<D: Deliver>(shared: Arc<TransportState>, listener: TcpListener, deliver: D) {
@@ -50,44 +56,97 @@ async fn serve<D: Deliver>(
     shared: Arc<TransportState>,
     stream: TcpStream,
     address: SocketAddr,
-    place: ConnectionSlot,
+    mut place: ConnectionSlot,
     deliver: D,
 ) {
-    let (peer, close) = match greet(&shared, stream, place).await {
-        Ok((mut socket, guest)) => (Some(guest.id), attend(&shared, &mut socket, guest, address, deliver).await),
+    let limit = shared.config.limits.handshake;
+    let greeted = tokio::select! {
+        greeted = timeout(limit, greet(&shared, stream, &deliver)) => {
+            greeted.unwrap_or(Err(CloseReason::SlowHandshake(limit)))
+        }
+        () = place.evicted() => Err(CloseReason::CrowdedOut),
+    };
+    drop(place);
+    let (peer, close) = match greeted {
+        Ok((mut socket, purpose, visit)) => {
+            (Some(visit.peer.id), attend(&shared, &mut socket, purpose, visit, address, deliver).await)
+        }
         Err(close) => (None, close),
     };
     shared.reporter.closed(Direction::In, peer, &address.to_string(), &close);
 }
 
-/// Performs the TLS and protocol handshakes, within their time limit and until the connection has
-/// to make room for another one.
-async fn greet(
-    shared: &TransportState,
+/// Performs the TLS and protocol handshakes, and registers the connection.
+async fn greet<'a, D: Deliver>(
+    shared: &'a TransportState,
     stream: TcpStream,
-    mut place: ConnectionSlot,
-) -> Result<(Socket, PeerIdentity), CloseReason> {
+    deliver: &D,
+) -> Result<(Socket, ConnectionPurpose, Visit<'a>), CloseReason> {
     let config = &shared.config;
     // The connection's purpose is not known yet. `Main` suits both, because this side only sends
     // the reply to the handshake.
     super::tune(&stream, ConnectionPurpose::Main, &config.limits).map_err(CloseReason::Io)?;
-    let handshake = async {
-        let own = LocalIdentity::of(config, shared.peers.cluster());
-        let (mut socket, proven) = secure(shared, stream).await?;
-        let admits = |node| match proven {
-            Some(proven) if proven != node => Err(Refusal::Certificate),
-            _ if shared.peers.admits(node) => Ok(()),
-            _ => Err(Refusal::UnknownNode),
-        };
-        let guest = handshake::welcome(&mut socket, &own, admits).await?;
-        Ok((socket, guest))
+    let (mut socket, proven) = secure(shared, stream).await?;
+    let admits = |node| match proven {
+        Some(proven) if proven != node => Err(Refusal::Certificate),
+        _ if shared.peers.has_room_for(node) => Ok(()),
+        _ => Err(Refusal::UnknownNode),
     };
-    tokio::select! {
-        sender = timeout(config.limits.handshake, handshake) => {
-            sender.unwrap_or(Err(CloseReason::SlowHandshake(config.limits.handshake)))
+    let required = if shared.peers.has_begun_alone() { ClusterId::NONE } else { shared.peers.cluster() };
+    let own = LocalIdentity::of(config, required);
+    let outcome = match handshake::listen(&mut socket, &own, admits).await {
+        Ok(guest) if guest.cluster.contradicts(shared.peers.cluster()) => {
+            return Err(hear_other_cluster(shared, &mut socket, &guest, deliver).await);
         }
-        () = place.evicted() => Err(CloseReason::CrowdedOut),
+        Ok(guest) => admit(shared, &mut socket, &guest).await.map(|visit| (guest.purpose, visit)),
+        Err(close) => Err(close),
+    };
+    let (purpose, visit) = handshake::answer(&mut socket, &own, outcome).await?;
+    Ok((socket, purpose, visit))
+}
+
+/// Waits until it is known whether the guest is the node that it names, or a second process.
+async fn admit<'a>(
+    shared: &'a TransportState,
+    socket: &mut Socket,
+    guest: &PeerIdentity,
+) -> Result<Visit<'a>, CloseReason> {
+    let since = Instant::now();
+    // If this process was paused, bytes of the earlier connection may still be unread.
+    let has_rival = shared.peers.get(guest.id).is_some_and(|peer| peer.is_connected());
+    if has_rival && guest.purpose == ConnectionPurpose::Main {
+        sleep(ADMISSION_INTERVAL).await;
     }
+    loop {
+        match shared.peers.enter(guest, since) {
+            Ok(visit) => return Ok(visit),
+            Err(Admission::Wait) => {}
+            Err(_) => return Err(CloseReason::SecondProcess { id: guest.id, address: guest.address.clone() }),
+        }
+        // A guest sends nothing before the reply, so a completed read means that it has given up.
+        if timeout(ADMISSION_INTERVAL, socket.read(&mut [0])).await.is_ok() {
+            return Err(CloseReason::Ended);
+        }
+    }
+}
+
+/// Passes the envelopes of another cluster to a node that has begun its own alone, for half of a
+/// handshake's time. If that cluster counts this node as a member, the core stops. The guest does
+/// not become a peer: it gets no answers, and its address is not stored.
+async fn hear_other_cluster<D: Deliver>(
+    shared: &TransportState,
+    socket: &mut Socket,
+    guest: &PeerIdentity,
+    deliver: &D,
+) -> CloseReason {
+    let config = &shared.config;
+    let own = LocalIdentity { admin: "", ..LocalIdentity::of(config, ClusterId::NONE) };
+    if handshake::answer(socket, &own, Ok(())).await.is_ok() {
+        let traffic = shared.reporter.metrics().traffic(Direction::In, NodeId::NONE);
+        let receiving = receive(socket, guest.id, None, deliver, &config.limits, &traffic);
+        let _ = timeout(config.limits.handshake / 2, receiving).await; // the reason is the same either way
+    }
+    handshake::of_another_cluster(&config.cluster, guest.cluster)
 }
 
 /// Performs the TLS handshake if TLS is enabled. Returns the socket, and the node id in the peer's
@@ -105,28 +164,27 @@ async fn secure(shared: &TransportState, stream: TcpStream) -> Result<(Socket, O
 async fn attend<D: Deliver>(
     shared: &TransportState,
     stream: &mut Socket,
-    guest: PeerIdentity,
+    purpose: ConnectionPurpose,
+    mut visit: Visit<'_>,
     address: SocketAddr,
     deliver: D,
 ) -> CloseReason {
-    let (sender, direction) = (guest.id, Direction::inwards(guest.purpose));
-    let (peer, replaced) = shared.peers.enter(guest);
-    peer.has_connected();
+    let (sender, direction) = (visit.peer.id, Direction::inwards(purpose));
     let _up = shared.reporter.connected(direction, sender, address);
     let traffic = shared.reporter.metrics().traffic(direction, sender);
-    let close = tokio::select! {
-        close = receive(stream, sender, &deliver, &shared.config.limits, &traffic) => close,
-        _ = replaced => CloseReason::Replaced,
-    };
-    shared.peers.leave(&peer);
-    close
+    let main_of = (purpose == ConnectionPurpose::Main).then_some(&*visit.peer);
+    tokio::select! {
+        close = receive(stream, sender, main_of, &deliver, &shared.config.limits, &traffic) => close,
+        _ = &mut visit.replaced => CloseReason::Replaced,
+    }
 }
 
 /// Delivers received envelopes, with all complete frames of a read as one burst. Returns the reason
-/// when the connection ends.
+/// when the connection ends. If it is the main connection of a peer, `main_of` is that peer.
 async fn receive<S, D>(
     stream: &mut S,
     sender: NodeId,
+    main_of: Option<&Peer>,
     deliver: &D,
     limits: &TransportLimits,
     traffic: &PeerTraffic,
@@ -147,6 +205,7 @@ where
             Err(_) => return CloseReason::SlowFrame(limits.frame),
         };
         traffic.bytes.inc_by(u64::try_from(count).unwrap_or(u64::MAX));
+        main_of.inspect(|peer| peer.begin_delivery());
         let mut burst = Vec::new();
         let decoded = drain(&mut decoder, &mut burst);
         // Frames before a damaged one are valid, so they are delivered.
@@ -156,6 +215,7 @@ where
                 return CloseReason::NodeEnded;
             }
         }
+        main_of.inspect(|peer| peer.end_delivery());
         match decoded {
             // The time limit restarts here, since the time spent on delivery is not the peer's
             // fault.
@@ -232,7 +292,7 @@ mod tests {
             let traffic =
                 TransportMetrics::register(&prometheus::Registry::new()).unwrap().traffic(Direction::In, NodeId(1));
             let began = Instant::now();
-            let close = receive(&mut near, NodeId(1), &deliver, &TransportLimits::default(), &traffic).await;
+            let close = receive(&mut near, NodeId(1), None, &deliver, &TransportLimits::default(), &traffic).await;
             (close, began.elapsed())
         });
         (far, task)

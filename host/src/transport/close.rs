@@ -45,6 +45,18 @@ pub(super) enum CloseReason {
     Refused { refusal: Refusal, came: String },
     #[error("node {answered} answered and refused: {refusal}. {}", .refusal.advice())]
     RefusedByPeer { refusal: Refusal, answered: NodeId },
+    #[error(
+        "refused a second process that calls itself node {id}, at {address:?}, while that node is in use elsewhere. If it \
+         runs on a copy of a data directory, stop it; to make a staging copy, restore a backup"
+    )]
+    SecondProcess { id: NodeId, address: String },
+    #[error(
+        "node {answered} refused this node as a second process, because another one is node {own} for it. Stop the one \
+         that runs on a copy of the data directory; to make a staging copy, restore a backup"
+    )]
+    RefusedAsSecondProcess { own: NodeId, answered: NodeId },
+    #[error("the peer has a newer address")]
+    Moved,
     #[error("node {answered} answered instead: correct the address")]
     AnsweredByOther { answered: NodeId },
     #[error(transparent)]
@@ -102,6 +114,9 @@ impl CloseReason {
                 Refusal::Plain => "refused_plain",
                 Refusal::Certificate => "refused_certificate",
             },
+            Self::SecondProcess { .. } => "second_process",
+            Self::RefusedAsSecondProcess { .. } => "refused_second_process",
+            Self::Moved => "moved",
             Self::AnsweredByOther { .. } => "answered_by_other",
             Self::Frame(FrameError::TooLarge { .. }) => "frame_too_large",
             Self::Frame(FrameError::BadChecksum { .. }) => "bad_checksum",
@@ -120,7 +135,10 @@ impl CloseReason {
 
     /// Whether the reason is normal while nodes start and stop. If not, it is logged as a warning.
     fn is_routine(&self) -> bool {
-        matches!(self, Self::Unreachable(_) | Self::Replaced | Self::Ended | Self::Io(_) | Self::NodeEnded)
+        matches!(
+            self,
+            Self::Unreachable(_) | Self::Moved | Self::Replaced | Self::Ended | Self::Io(_) | Self::NodeEnded
+        )
     }
 }
 

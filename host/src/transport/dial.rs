@@ -5,15 +5,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use amaters_cluster_core::addresses::KEEP_ALIVE_INTERVAL;
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::close::CloseReason;
 use super::handshake::{ConnectionPurpose, LocalIdentity};
 use super::metrics::{Direction, PeerTraffic};
-use super::peers::Peer;
+use super::peer::Peer;
 use super::queue::{DISCONNECTED, PeerQueue};
 use super::{TransportLimits, TransportState, frame, handshake, is_host_and_port};
 use crate::tls::Socket;
@@ -23,53 +25,104 @@ const BURST_BYTES: usize = 1 << 20;
 
 /// Maintains a connection to `peer` for each purpose, until the task is cancelled.
 pub(super) async fn run_both(shared: Arc<TransportState>, peer: Arc<Peer>) {
-    tokio::join!(run(&shared, &peer, ConnectionPurpose::Main), run(&shared, &peer, ConnectionPurpose::Bulk));
+    tokio::join!(run_main(&shared, &peer), run_bulk(&shared, &peer));
 }
 
-async fn run(shared: &TransportState, peer: &Peer, purpose: ConnectionPurpose) {
-    let limits = &shared.config.limits;
+/// Tries the peer's addresses in turn, and sends to the one at which it answers.
+async fn run_main(shared: &TransportState, peer: &Peer) {
+    let (limits, mut preferred) = (&shared.config.limits, peer.preferred.subscribe());
     let (mut backoff, mut failures, mut seen_at) = (Backoff::new(limits), 0, None);
     loop {
-        if purpose == ConnectionPurpose::Bulk {
-            peer.queue(purpose).ready().await;
+        if preferred.borrow_and_update().has_changed() {
+            failures = 0;
         }
-        let addresses = shared.peers.addresses_of(peer);
-        let address = seen_at.take().unwrap_or_else(|| addresses[failures % addresses.len()].clone());
+        let addresses = shared.peers.addresses_of(peer.id);
+        let next = addresses.get(failures % addresses.len().max(1)).cloned();
+        let Some(address) = seen_at.take().filter(|seen| addresses.contains(seen)).or(next) else {
+            let _ = preferred.changed().await; // `peer` holds the sender
+            continue;
+        };
         let connected = tokio::select! {
-            connected = connect(shared, peer, &address, purpose) => connected,
+            connected = connect(shared, peer, &address, ConnectionPurpose::Main) => connected,
             // The peer has moved. Its old address may not even refuse connections, so this attempt
             // could take long.
-            other = peer_address_changed(peer, &address, purpose, limits.redial, &lookup) => {
+            other = peer_address_changed(peer, &address, limits.redial, &lookup) => {
                 seen_at = Some(other);
+                continue;
+            }
+            () = prefers_another(&mut preferred, &address) => {
+                failures = 0;
                 continue;
             }
         };
         let close = match connected {
             Ok(mut stream) => {
-                let since = Instant::now();
-                let close = serve(shared, peer, purpose, &mut stream).await;
-                // A connection that is lost immediately, again and again, must not be
-                // re-established in a tight loop.
-                if since.elapsed() >= limits.backoff_max {
-                    backoff.reset();
-                }
+                shared.peers.answered_at(peer.id, &address);
+                peer.set_reached_at(Some(&address));
+                let close = tokio::select! {
+                    close = serve(shared, peer, ConnectionPurpose::Main, &mut stream, &mut backoff) => close,
+                    () = prefers_another(&mut preferred, &address) => {
+                        failures = 0;
+                        CloseReason::Moved
+                    }
+                };
+                peer.set_reached_at(None);
                 close
             }
             Err(close) => {
+                if matches!(close, CloseReason::RefusedAsSecondProcess { .. }) {
+                    shared.peers.refused_at(peer.id, &address);
+                }
                 failures += 1; // tries another address next
                 close
             }
         };
-        let forgotten = peer.queue(purpose).close();
-        shared.reporter.shed(Some(peer.id), DISCONNECTED, u64::try_from(forgotten).unwrap_or(u64::MAX));
-        shared.reporter.closed(Direction::outwards(purpose), Some(peer.id), &address, &close);
+        report_end(shared, peer, ConnectionPurpose::Main, &address, &close);
         tokio::select! {
             () = sleep(backoff.draw()) => {}
             // The peer has just connected to this node, so it is running, and can be dialled at
             // once.
-            address = peer.connected(purpose), if purpose == ConnectionPurpose::Main => seen_at = Some(address),
+            address = peer.connected() => seen_at = Some(address),
         }
     }
+}
+
+/// Connects when there are envelopes, and only where the main connection was accepted: the peer
+/// tells this node from a second process by that one.
+async fn run_bulk(shared: &TransportState, peer: &Peer) {
+    let (purpose, mut backoff) = (ConnectionPurpose::Bulk, Backoff::new(&shared.config.limits));
+    loop {
+        peer.queue(purpose).ready().await;
+        let Some(address) = peer.reached_at() else {
+            drop_queued(shared, peer, purpose);
+            continue;
+        };
+        let close = match connect(shared, peer, &address, purpose).await {
+            Ok(mut stream) => tokio::select! {
+                close = serve(shared, peer, purpose, &mut stream, &mut backoff) => close,
+                () = peer.reached_elsewhere(&address) => CloseReason::Moved,
+            },
+            Err(close) => close,
+        };
+        report_end(shared, peer, purpose, &address, &close);
+        sleep(backoff.draw()).await;
+    }
+}
+
+/// Drops what was not sent, and reports the end of a connection or of an attempt.
+fn report_end(shared: &TransportState, peer: &Peer, purpose: ConnectionPurpose, address: &str, close: &CloseReason) {
+    drop_queued(shared, peer, purpose);
+    shared.reporter.closed(Direction::outwards(purpose), Some(peer.id), address, close);
+}
+
+fn drop_queued(shared: &TransportState, peer: &Peer, purpose: ConnectionPurpose) {
+    let dropped = peer.queue(purpose).close();
+    shared.reporter.shed(Some(peer.id), DISCONNECTED, u64::try_from(dropped).unwrap_or(u64::MAX));
+}
+
+/// Resolves when the peer's preferred address changes to another one than `dialled`.
+async fn prefers_another(preferred: &mut watch::Receiver<Option<String>>, dialled: &str) {
+    while preferred.changed().await.is_ok() && preferred.borrow_and_update().as_deref() == Some(dialled) {}
 }
 
 /// Returns another address of the peer than the one that is being dialled, once the peer connects
@@ -79,7 +132,6 @@ async fn run(shared: &TransportState, peer: &Peer, purpose: ConnectionPurpose) {
 async fn peer_address_changed<R>(
     peer: &Peer,
     dialled: &str,
-    purpose: ConnectionPurpose,
     patience: Duration,
     resolve: impl Fn(String) -> R,
 ) -> String
@@ -88,7 +140,7 @@ where
 {
     sleep(patience).await;
     loop {
-        let address = peer.connected(purpose).await;
+        let address = peer.connected().await;
         if address != dialled {
             return address;
         }
@@ -121,7 +173,7 @@ async fn connect(
         return Err(CloseReason::Unreachable(expected));
     }
     let connecting = async {
-        let dialled = shared.peers.addresses_of(peer);
+        let dialled = shared.peers.addresses_of(peer.id);
         let addresses = resolve(peer, address, &dialled, limit / 5, lookup(address.to_owned()))
             .await
             .map_err(CloseReason::Unreachable)?;
@@ -194,24 +246,47 @@ async fn connect_tcp(addresses: &[SocketAddr], redial: Duration) -> io::Result<T
     }
 }
 
-async fn serve(shared: &TransportState, peer: &Peer, purpose: ConnectionPurpose, stream: &mut Socket) -> CloseReason {
-    let (direction, queue) = (Direction::outwards(purpose), peer.queue(purpose));
+async fn serve(
+    shared: &TransportState,
+    peer: &Peer,
+    purpose: ConnectionPurpose,
+    stream: &mut Socket,
+    backoff: &mut Backoff,
+) -> CloseReason {
+    let (direction, queue, limits) = (Direction::outwards(purpose), peer.queue(purpose), &shared.config.limits);
     queue.open();
     let _up = stream.tcp().peer_addr().map(|address| shared.reporter.connected(direction, peer.id, address));
-    send(stream, queue, &shared.config.limits, &shared.reporter.metrics().traffic(direction, peer.id)).await
+    let since = Instant::now();
+    let close = send(stream, queue, purpose, limits, &shared.reporter.metrics().traffic(direction, peer.id)).await;
+    // A connection that is lost immediately, again and again, must not be re-established in a tight
+    // loop.
+    if since.elapsed() >= limits.backoff_max {
+        backoff.reset();
+    }
+    close
 }
 
 /// Writes queued envelopes in bursts, and keep-alives in between. Returns the reason when the
 /// connection ends.
-async fn send<S>(stream: &mut S, queue: &PeerQueue, limits: &TransportLimits, traffic: &PeerTraffic) -> CloseReason
+async fn send<S>(
+    stream: &mut S,
+    queue: &PeerQueue,
+    purpose: ConnectionPurpose,
+    limits: &TransportLimits,
+    traffic: &PeerTraffic,
+) -> CloseReason
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (mut burst, mut taken, mut stray) = (BytesMut::new(), Vec::new(), [0]);
+    let pause = match purpose {
+        ConnectionPurpose::Main => KEEP_ALIVE_INTERVAL.min(limits.silence / 3),
+        ConnectionPurpose::Bulk => limits.silence / 3,
+    };
     loop {
         tokio::select! {
             () = queue.ready() => {}
-            () = sleep(limits.silence / 3) => {}
+            () = sleep(pause) => {}
             // The peer never sends data on this connection, so a completed read means that it has
             // ended.
             read = stream.read(&mut stray) => return match read {
@@ -273,14 +348,18 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::pin::Pin;
 
     use super::*;
     use crate::transport::TransportMetrics;
-    use crate::transport::peers::Peers;
+    use crate::transport::handshake::PeerIdentity;
     use crate::transport::queue::AllQueues;
-    use amaters_cluster_core::NodeId;
+    use amaters_cluster_core::{ClusterId, NodeId};
+
+    fn peer() -> Peer {
+        let limits = TransportLimits::default();
+        Peer::new(NodeId(2), Instant::now(), &limits, &AllQueues::new(&limits))
+    }
 
     fn traffic() -> PeerTraffic {
         TransportMetrics::register(&prometheus::Registry::new()).unwrap().traffic(Direction::Out, NodeId(1))
@@ -305,9 +384,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn while_no_name_server_answers_a_peer_is_where_it_was() {
         let names = ["host2:1".to_owned()];
-        let peers =
-            Peers::new(NodeId(1), &BTreeMap::from([(NodeId(2), names[0].clone())]), &TransportLimits::default());
-        let peer = peers.get(NodeId(2)).expect("it is a member");
+        let peer = peer();
         let (old, new): (SocketAddr, SocketAddr) = ("10.0.0.2:1".parse().unwrap(), "10.0.0.3:1".parse().unwrap());
         let failing = || async { Err(io::ErrorKind::TimedOut.into()) };
         let patience = Duration::from_secs(1);
@@ -325,16 +402,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_peer_whose_name_stands_for_another_machine_is_dialled_there() {
         let name = "host2:1".to_owned();
-        let members = BTreeMap::from([(NodeId(2), name.clone())]);
-        let peers = Peers::new(NodeId(1), &members, &TransportLimits::default());
-        let peer = peers.get(NodeId(2)).expect("it is a member");
+        let peer = peer();
+        let guest = PeerIdentity {
+            id: peer.id,
+            address: name.clone(),
+            purpose: ConnectionPurpose::Main,
+            cluster: ClusterId::NONE,
+        };
         let (old, new): (SocketAddr, SocketAddr) = ("10.0.0.2:1".parse().unwrap(), "10.0.0.3:1".parse().unwrap());
         peer.remember(&name, &[old], std::slice::from_ref(&name));
         let seen = async |now: io::Result<SocketAddr>| {
-            peer.has_connected();
+            drop(peer.enter(&guest));
             let resolve =
                 |_| std::future::ready(now.as_ref().map(|now| vec![*now]).map_err(|_| io::ErrorKind::Other.into()));
-            let seen = peer_address_changed(&peer, &name, ConnectionPurpose::Main, Duration::from_millis(200), resolve);
+            let seen = peer_address_changed(&peer, &name, Duration::from_millis(200), resolve);
             timeout(Duration::from_secs(5), seen).await.ok()
         };
         assert_eq!(seen(Ok(old)).await, None, "it is where it is dialled");
@@ -351,7 +432,7 @@ mod tests {
         }
         let mut bytes = vec![0; 900];
         tokio::select! {
-            close = send(&mut near, &queue, &limits, &traffic) => panic!("{close}"),
+            close = send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic) => panic!("{close}"),
             read = far.read_exact(&mut bytes) => read.unwrap(),
         };
         assert!(bytes.chunks(9).map(|frame| frame[8]).eq(1..=100));
@@ -364,11 +445,11 @@ mod tests {
         let began = Instant::now();
         let mut keep_alive = [1; 8];
         tokio::select! {
-            close = send(&mut near, &queue, &limits, &traffic) => panic!("{close}"),
+            close = send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic) => panic!("{close}"),
             read = far.read_exact(&mut keep_alive) => read.unwrap(),
         };
         assert_eq!(keep_alive[..4], [0; 4]);
-        assert_eq!(began.elapsed().as_secs(), 10);
+        assert_eq!(began.elapsed(), KEEP_ALIVE_INTERVAL);
     }
 
     #[tokio::test(start_paused = true)]
@@ -377,7 +458,7 @@ mod tests {
         let (queue, traffic, (mut near, _far)) = (open_queue(&limits), traffic(), tokio::io::duplex(64));
         queue.push(vec![0; 1000]).unwrap();
         let began = Instant::now();
-        assert_eq!(send(&mut near, &queue, &limits, &traffic).await.reason(), "slow_write");
+        assert_eq!(send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic).await.reason(), "slow_write");
         assert_eq!(began.elapsed().as_secs(), 10);
     }
 
@@ -386,8 +467,11 @@ mod tests {
         let limits = TransportLimits::default();
         let (queue, traffic, (mut near, mut far)) = (open_queue(&limits), traffic(), tokio::io::duplex(64));
         far.write_all(b"x").await.unwrap();
-        assert_eq!(send(&mut near, &queue, &limits, &traffic).await.reason(), "unexpected_bytes");
+        assert_eq!(
+            send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic).await.reason(),
+            "unexpected_bytes"
+        );
         drop(far);
-        assert_eq!(send(&mut near, &queue, &limits, &traffic).await.reason(), "ended");
+        assert_eq!(send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic).await.reason(), "ended");
     }
 }

@@ -24,6 +24,9 @@ pub(super) const MAX_NAME_BYTES: usize = 255;
 
 const ACCEPTED: u8 = 0;
 
+/// The code that refuses a second process with a member's identity.
+const SECOND_PROCESS: u8 = 9;
+
 /// Why a node refuses a connection. The other side is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
@@ -121,7 +124,7 @@ pub(super) enum ConnectionPurpose {
 }
 
 impl ConnectionPurpose {
-    fn code(self) -> u8 {
+    pub(super) fn code(self) -> u8 {
         match self {
             Self::Main => 0,
             Self::Bulk => 1,
@@ -140,6 +143,8 @@ pub(super) struct PeerIdentity {
     /// The address where the node can be reached.
     pub(super) address: String,
     pub(super) purpose: ConnectionPurpose,
+    /// Zeros if the node does not know its cluster's id.
+    pub(super) cluster: ClusterId,
 }
 
 /// What this node sends about itself.
@@ -196,6 +201,9 @@ where
     if reply(code, NodeId(node), &admin)[20 + length..] != sum.to_le_bytes() {
         return Err(CloseReason::Garbage);
     }
+    if code == SECOND_PROCESS {
+        return Err(CloseReason::RefusedAsSecondProcess { own: own.id, answered: NodeId(node) });
+    }
     if code != ACCEPTED {
         let refusal = Refusal::ALL.into_iter().find(|refusal| refusal.code() == code);
         return Err(refusal
@@ -207,9 +215,9 @@ where
     Ok(admin)
 }
 
-/// Performs the handshake on the accepting side: reads the introduction, answers it, and returns
-/// the peer if it is accepted.
-pub(super) async fn welcome<S>(
+/// Begins the handshake on the accepting side: reads the introduction, and returns the peer unless
+/// that refuses it. In both cases, [`answer`] has to follow.
+pub(super) async fn listen<S>(
     stream: &mut S,
     own: &LocalIdentity<'_>,
     admits: impl Fn(NodeId) -> Result<(), Refusal>,
@@ -224,16 +232,26 @@ where
         let _ = stream.read(&mut [0; 4096]).await;
         let _ = stream.write_all(hint.as_bytes()).await;
     }
-    let version = version_of(&first)?;
-    let outcome = if version == VERSION {
-        read_hello(stream, own, admits).await
-    } else {
-        Err(CloseReason::OtherVersion { theirs: version })
-    };
+    match version_of(&first)? {
+        VERSION => read_hello(stream, own, admits).await,
+        theirs => Err(CloseReason::OtherVersion { theirs }),
+    }
+}
+
+/// Ends the handshake on the accepting side: tells the peer the outcome, and returns that.
+pub(super) async fn answer<S, T>(
+    stream: &mut S,
+    own: &LocalIdentity<'_>,
+    outcome: Result<T, CloseReason>,
+) -> Result<T, CloseReason>
+where
+    S: AsyncWrite + Unpin,
+{
     let code = match &outcome {
         Ok(_) => ACCEPTED,
         Err(CloseReason::OtherVersion { .. }) => Refusal::Version.code(),
         Err(CloseReason::Refused { refusal, .. }) => refusal.reversed().code(),
+        Err(CloseReason::SecondProcess { .. }) => SECOND_PROCESS,
         // A client of another protocol has already received its hint, and gets no other reply.
         Err(_) => return outcome,
     };
@@ -241,6 +259,14 @@ where
     let admin = if code == ACCEPTED { own.admin } else { "" };
     stream.write_all(&reply(code, own.id, admin)).await.map_err(CloseReason::Io)?;
     outcome
+}
+
+/// The reason to refuse a node whose cluster has the same name as this one, but another id.
+pub(super) fn of_another_cluster(name: &str, id: ClusterId) -> CloseReason {
+    CloseReason::Refused {
+        refusal: Refusal::WrongCluster,
+        came: format!("another cluster that is called {name:?}, {id}"),
+    }
 }
 
 async fn read_hello<S>(
@@ -274,10 +300,7 @@ where
     }
     let cluster_id = ClusterId(*fixed[18..].first_chunk().expect("17 bytes are there"));
     if cluster_id.contradicts(own.cluster_id) {
-        return refused(
-            Refusal::WrongCluster,
-            format!("another cluster that is called {:?}, {cluster_id}", own.cluster),
-        );
+        return Err(of_another_cluster(own.cluster, cluster_id));
     }
     if receiver != own.id {
         return refused(Refusal::WrongNode, format!("a connection from node {sender} for node {receiver}"));
@@ -295,7 +318,7 @@ where
     }
     let address = String::from_utf8(address.to_vec()).map_err(|_| CloseReason::Garbage)?;
     let purpose = ConnectionPurpose::of(fixed[16]).ok_or(CloseReason::Garbage)?;
-    Ok(PeerIdentity { id: sender, address, purpose })
+    Ok(PeerIdentity { id: sender, address, purpose, cluster: cluster_id })
 }
 
 /// Encodes the introduction. The transport has checked that name and address are at most

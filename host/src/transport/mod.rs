@@ -21,7 +21,8 @@
 //!
 //! # Code map
 //!
-//! `peers` tracks the nodes that can be reached; `dial` sends and `accept` receives; `handshake`
+//! `peers` tracks the nodes that can be reached, `peer` is one of them, and `address_file` stores
+//! their addresses; `dial` sends and `accept` receives; `handshake`
 //! and `frame` implement the grammar; `queue` holds outgoing envelopes; `close` counts and logs the
 //! ends of connections; `connection_limit` limits concurrent handshakes.
 //!
@@ -29,6 +30,7 @@
 
 mod accept;
 mod address;
+mod address_file;
 mod admin;
 mod close;
 mod connection_limit;
@@ -37,6 +39,7 @@ mod frame;
 mod handshake;
 mod memory;
 mod metrics;
+mod peer;
 mod peers;
 mod queue;
 #[cfg(test)]
@@ -48,6 +51,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use amaters_cluster_core::addresses::AddressTable;
 use amaters_cluster_core::{ClusterId, LogIndex, MemberStatus, NodeId};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
@@ -62,9 +66,11 @@ pub use handshake::Refusal;
 pub use memory::MemoryNetwork;
 pub use metrics::TransportMetrics;
 
+use crate::durable::DataDir;
 use crate::node::Network;
 use crate::tls::Tls;
 
+use address_file::AddressFile;
 use close::CloseReporter;
 use handshake::ConnectionPurpose;
 use peers::Peers;
@@ -125,7 +131,7 @@ pub struct TransportLimits {
     /// The time limit from a frame's first byte to its last (default 10 s).
     pub frame: Duration,
     /// The time after which a silent peer is disconnected (default 30 s). Must be the same on all
-    /// nodes, since keep-alives are sent three times as often.
+    /// nodes, since keep-alives are sent at least three times as often.
     pub silence: Duration,
     /// The time limit for one write (default 10 s).
     pub write: Duration,
@@ -198,6 +204,19 @@ impl Transport {
         metrics: TransportMetrics,
         shutdown: &watch::Receiver<bool>,
     ) -> io::Result<Self> {
+        Self::start_in(None, config, listener, deliver, metrics, shutdown)
+    }
+
+    /// Like [`Transport::start`]. The data directory, if there is one, names the node's cluster,
+    /// and keeps the peers' addresses from one start to the next.
+    pub(crate) fn start_in<D: Deliver>(
+        data_dir: Option<&DataDir>,
+        config: TransportConfig,
+        listener: TcpListener,
+        deliver: D,
+        metrics: TransportMetrics,
+        shutdown: &watch::Receiver<bool>,
+    ) -> io::Result<Self> {
         for (what, text) in [
             ("the cluster's name", &*config.cluster),
             ("the node's address", &config.address),
@@ -211,12 +230,23 @@ impl Transport {
                 ));
             }
         }
-        let peers = Peers::new(config.id, &config.peers, &config.limits);
+        let file = data_dir.map(|data_dir| AddressFile::open(data_dir.path()));
+        let configured = peers::others(config.id, &config.peers);
+        let addresses = match &file {
+            Some(file) => AddressTable::restore(file.stored.clone(), &configured),
+            None => AddressTable::new(&configured),
+        };
+        let peers = Peers::new(config.id, &configured, addresses, &config.limits);
+        peers.set_cluster(data_dir.map_or(ClusterId::NONE, DataDir::cluster_id));
         let shared = Arc::new(TransportState { config, peers, reporter: CloseReporter::new(metrics) });
 
         let mut tasks = JoinSet::new();
         tasks.spawn(until(shutdown.clone(), accept::run(Arc::clone(&shared), listener, deliver)));
         tasks.spawn(until(shutdown.clone(), peers::dial_all(Arc::clone(&shared))));
+        if let Some(file) = file {
+            let stopped = until(shutdown.clone(), std::future::pending());
+            tasks.spawn(file.keep_up_to_date(shared.peers.addresses_to_store(), stopped));
+        }
         Ok(Self { sender: PeerSender { shared }, tasks })
     }
 
@@ -235,6 +265,9 @@ impl Transport {
         }
     }
 }
+
+/// Stands for the version of a configuration that [`PeerSender::set_members`] is not told.
+const UNKNOWN_VERSION: LogIndex = LogIndex(u64::MAX);
 
 /// Sends envelopes to the peers.
 #[derive(Clone, Debug)]
@@ -269,7 +302,7 @@ impl PeerSender {
     /// Replaces the members and their addresses. New members are dialled, and removed ones no
     /// longer. This node's own entry is ignored.
     pub fn set_members(&self, members: &BTreeMap<NodeId, String>) {
-        self.shared.peers.set_members(members);
+        self.shared.peers.set_members(UNKNOWN_VERSION, members);
     }
 }
 
@@ -282,9 +315,10 @@ impl Network for PeerSender {
         Self::send_bulk(self, to, envelope);
     }
 
-    fn set_members(&self, _version: LogIndex, cluster: ClusterId, members: &[MemberStatus]) {
+    fn set_members(&self, version: LogIndex, cluster: ClusterId, members: &[MemberStatus]) {
         self.shared.peers.set_cluster(cluster);
-        Self::set_members(self, &members.iter().map(|member| (member.id, member.address.clone())).collect());
+        let addresses = members.iter().map(|member| (member.id, member.address.clone())).collect();
+        self.shared.peers.set_members(version, &addresses);
     }
 }
 

@@ -6,21 +6,21 @@
 //! connections from any node of the cluster, and replies to the address that the other node sends.
 //! The core decides about its envelopes.
 //!
-//! A member may have moved since its address was stored in the log, or that address may be wrong.
-//! So its other addresses are tried in turn: the one it sent when it last connected, and the one
-//! from this node's start. The handshake ensures that the right node answers.
+//! All addresses are in one [`AddressTable`], which has the order in which they are tried. The
+//! handshake ensures that the right node answers.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use amaters_cluster_core::{ClusterId, NodeId};
-use tokio::sync::{Notify, oneshot};
+use amaters_cluster_core::addresses::{AddressTable, Admission, Disagreement};
+use amaters_cluster_core::{ClusterId, LogIndex, NodeId};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::handshake::{ConnectionPurpose, PeerIdentity};
-use super::queue::{AllQueues, PeerQueue};
+use super::peer::Peer;
+use super::queue::AllQueues;
 use super::{TransportLimits, TransportState, dial};
 
 /// The maximum number of connected nodes that are not members. Further ones are refused.
@@ -30,58 +30,68 @@ const MAX_NONMEMBERS: usize = 16;
 #[derive(Debug)]
 pub(super) struct Peers {
     own: NodeId,
+    started: Instant,
     limits: TransportLimits,
     queues: Arc<AllQueues>,
     known: RwLock<KnownPeers>,
-    /// The members' addresses from the configuration of this node.
-    at_start: BTreeMap<NodeId, String>,
     /// Notified when a new peer should be dialled.
     changed: Notify,
+    /// The addresses that the next start needs; `None` until the node has a log.
+    to_store: watch::Sender<Option<AddressTable>>,
 }
 
 #[derive(Debug, Default)]
 struct KnownPeers {
     /// Zeros until this node belongs to a cluster.
     cluster: ClusterId,
-    members: BTreeMap<NodeId, Arc<Peer>>,
-    nonmembers: BTreeMap<NodeId, Arc<Peer>>,
+    /// The version of the cluster's configuration; 0 until the node has reported one.
+    version: LogIndex,
+    /// The members other than this node.
+    members: BTreeSet<NodeId>,
+    /// The members, and other nodes while they are connected.
+    peers: BTreeMap<NodeId, Arc<Peer>>,
+    addresses: AddressTable,
 }
 
+/// An accepted connection of a peer. A node that is not a member is forgotten after its last one.
 #[derive(Debug)]
-pub(super) struct Peer {
-    pub(super) id: NodeId,
-    /// The address in the cluster's configuration; for a node that is not a member, the one it
-    /// sent.
-    address: String,
-    /// The address that the peer sent when it last connected.
-    own_address: Mutex<String>,
-    /// The IP addresses of the peer's host names when they were last resolved, in case no name
-    /// server answers.
-    resolved: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
-    main: PeerQueue,
-    bulk: PeerQueue,
-    /// Notified when the peer has connected, which means that it can be dialled too. One for each
-    /// [`ConnectionPurpose`].
-    seen: [Notify; 2],
-    /// The number of open connections that this node has accepted from the peer.
-    accepted: AtomicUsize,
-    /// Closes the newest accepted connection of each [`ConnectionPurpose`] when its sender is
-    /// dropped.
-    newest: Mutex<[Option<oneshot::Sender<()>>; 2]>,
+pub(super) struct Visit<'a> {
+    peers: &'a Peers,
+    pub(super) peer: Arc<Peer>,
+    /// Resolves when a newer connection of the same node and purpose replaces this one.
+    pub(super) replaced: oneshot::Receiver<()>,
+}
+
+impl Drop for Visit<'_> {
+    fn drop(&mut self) {
+        self.replaced.close();
+        self.peers.update(&mut self.peers.write());
+    }
 }
 
 impl Peers {
-    pub(super) fn new(own: NodeId, members: &BTreeMap<NodeId, String>, limits: &TransportLimits) -> Self {
-        let (limits, queues) = (limits.clone(), AllQueues::new(limits));
-        let at_start = members.clone();
-        let peers = Self { own, limits, queues, known: RwLock::default(), at_start, changed: Notify::new() };
-        peers.set_members(members);
+    /// The peers of a node that starts with these members and addresses.
+    pub(super) fn new(
+        own: NodeId,
+        members: &BTreeMap<NodeId, String>,
+        addresses: AddressTable,
+        limits: &TransportLimits,
+    ) -> Self {
+        let peers = Self {
+            own,
+            started: Instant::now(),
+            limits: limits.clone(),
+            queues: AllQueues::new(limits),
+            known: RwLock::new(KnownPeers { addresses, ..KnownPeers::default() }),
+            changed: Notify::new(),
+            to_store: watch::Sender::new(None),
+        };
+        peers.set_members(LogIndex(0), members);
         peers
     }
 
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<Peer>> {
-        let known = self.read();
-        known.members.get(&id).or(known.nonmembers.get(&id)).cloned()
+        self.read().peers.get(&id).cloned()
     }
 
     /// Sets the id of this node's cluster. From then on, nodes of other clusters are refused, if
@@ -94,111 +104,98 @@ impl Peers {
         self.read().cluster
     }
 
-    /// Replaces the members. A member without an address can't be dialled until it connects to this
-    /// node.
-    pub(super) fn set_members(&self, members: &BTreeMap<NodeId, String>) {
+    /// Whether this node has been the only member since its cluster began. It may then have lost
+    /// its disk, and belong to another cluster.
+    pub(super) fn has_begun_alone(&self) -> bool {
+        let known = self.read();
+        known.version == LogIndex(1) && known.members.is_empty()
+    }
+
+    /// Replaces the members by those of a version of the configuration. Version 0 stands for the
+    /// initial members of a node without a log. A member without an address can't be dialled until
+    /// it connects to this node.
+    pub(super) fn set_members(&self, version: LogIndex, members: &BTreeMap<NodeId, String>) {
+        let others = others(self.own, members);
         let mut known = self.write();
-        let before = std::mem::take(&mut *known);
-        known.cluster = before.cluster;
-        for (&id, address) in members.iter().filter(|(id, _)| **id != self.own) {
-            let same = before
-                .members
-                .get(&id)
-                .or(before.nonmembers.get(&id))
-                .filter(|peer| peer.address == *address || address.is_empty());
-            match same {
-                Some(peer) => drop(known.members.insert(id, Arc::clone(peer))),
-                None if address.is_empty() => {}
-                None => {
-                    let peer = self.peer(id, address.clone());
-                    if let Some(before) = before.members.get(&id) {
-                        peer.set_own_address(before.own_address());
-                    }
-                    known.members.insert(id, Arc::new(peer));
-                }
-            }
+        if !version.is_none() {
+            let before = if known.version.is_none() { Vec::new() } else { known.addresses.disagreements() };
+            known.addresses.set_logged(&others);
+            known.addresses.disagreements().iter().filter(|it| !before.contains(it)).for_each(report);
         }
-        // A removed member that is still connected may expect an answer, so it stays a peer until
-        // it disconnects.
-        for (id, peer) in before.members.into_iter().chain(before.nonmembers) {
-            if !known.members.contains_key(&id) && peer.accepted.load(Ordering::Relaxed) > 0 {
-                known.nonmembers.insert(id, peer);
-            }
+        for &id in others.keys() {
+            known.peers.entry(id).or_insert_with(|| self.new_peer(id));
         }
-        drop(known);
-        self.changed.notify_one();
+        (known.version, known.members) = (version, others.into_keys().collect());
+        self.update(&mut known);
     }
 
     /// Whether a node may connect. Members always may; of other nodes, up to [`MAX_NONMEMBERS`].
-    pub(super) fn admits(&self, id: NodeId) -> bool {
+    pub(super) fn has_room_for(&self, id: NodeId) -> bool {
         let known = self.read();
-        let fits = known.nonmembers.len() < MAX_NONMEMBERS
-            || known.members.contains_key(&id)
-            || known.nonmembers.contains_key(&id);
+        let fits = known.peers.len() - known.members.len() < MAX_NONMEMBERS || known.peers.contains_key(&id);
         fits && id != self.own && !id.is_none()
     }
 
-    /// Registers a connection. The returned receiver resolves when a newer connection of the same
-    /// node and purpose replaces it.
-    pub(super) fn enter(&self, guest: PeerIdentity) -> (Arc<Peer>, oneshot::Receiver<()>) {
-        let PeerIdentity { id, address, purpose } = guest;
+    /// Registers the connection of a node that introduced itself at `since`, unless another process
+    /// may have its identity.
+    pub(super) fn enter(&self, guest: &PeerIdentity, since: Instant) -> Result<Visit<'_>, Admission> {
         let mut known = self.write();
-        let peer = match known.members.get(&id) {
-            Some(member) => {
-                member.set_own_address(address);
-                Arc::clone(member)
-            }
-            None => {
-                let same = known.nonmembers.get(&id).filter(|peer| peer.address == address).cloned();
-                let peer = same.unwrap_or_else(|| Arc::new(self.peer(id, address)));
-                known.nonmembers.insert(id, Arc::clone(&peer));
-                self.changed.notify_one();
-                peer
-            }
-        };
-        peer.accepted.fetch_add(1, Ordering::Relaxed);
-        drop(known);
-        let (stay, replaced) = oneshot::channel();
-        peer.newest.lock().unwrap_or_else(PoisonError::into_inner)[usize::from(purpose == ConnectionPurpose::Bulk)] =
-            Some(stay);
-        (peer, replaced)
-    }
-
-    /// Unregisters a connection. A node that is not a member is forgotten after its last one.
-    pub(super) fn leave(&self, peer: &Arc<Peer>) {
-        let mut known = self.write();
-        if peer.accepted.fetch_sub(1, Ordering::Relaxed) == 1
-            && known.nonmembers.get(&peer.id).is_some_and(|stranger| Arc::ptr_eq(stranger, peer))
-        {
-            known.nonmembers.remove(&peer.id);
-            self.changed.notify_one();
+        let peer = known.peers.get(&guest.id).cloned().unwrap_or_else(|| self.new_peer(guest.id));
+        match peer.admit(guest, since, known.addresses.is_other_address(guest.id, &guest.address)) {
+            Admission::Accept => {}
+            other => return Err(other),
         }
-    }
-
-    fn peer(&self, id: NodeId, address: String) -> Peer {
-        let (seen, accepted, newest) = (Default::default(), AtomicUsize::new(0), Mutex::default());
-        let (main, bulk) = (PeerQueue::new(&self.limits, &self.queues), PeerQueue::bulk(&self.limits, &self.queues));
-        let (own_address, resolved) = (Mutex::default(), Mutex::default());
-        Peer { id, address, own_address, resolved, main, bulk, seen, accepted, newest }
+        let replaced = peer.enter(guest);
+        if guest.purpose == ConnectionPurpose::Main {
+            known.addresses.set_announced(guest.id, &guest.address);
+        }
+        known.peers.insert(guest.id, Arc::clone(&peer));
+        self.update(&mut known);
+        Ok(Visit { peers: self, peer, replaced })
     }
 
     /// The peer's addresses, in the order in which to try them.
-    pub(super) fn addresses_of(&self, peer: &Peer) -> Vec<String> {
-        let all = [Some(peer.address.clone()), Some(peer.own_address()), self.at_start.get(&peer.id).cloned()];
-        let mut addresses: Vec<String> = Vec::new();
-        for address in all.into_iter().flatten() {
-            if !address.is_empty() && !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-        addresses
+    pub(super) fn addresses_of(&self, id: NodeId) -> Vec<String> {
+        self.read().addresses.addresses(id, self.started.elapsed())
     }
 
-    /// All peers that can be dialled.
+    /// As [`AddressTable::answered_at`].
+    pub(super) fn answered_at(&self, id: NodeId, address: &str) {
+        self.write().addresses.answered_at(id, address);
+    }
+
+    /// As [`AddressTable::refused_at`].
+    pub(super) fn refused_at(&self, id: NodeId, address: &str) {
+        self.write().addresses.refused_at(id, address);
+    }
+
+    /// Follows the addresses that the next start needs.
+    pub(super) fn addresses_to_store(&self) -> watch::Receiver<Option<AddressTable>> {
+        self.to_store.subscribe()
+    }
+
+    /// Forgets the nodes that are no longer peers, and tells the tasks that dial and store of changes.
+    fn update(&self, known: &mut KnownPeers) {
+        let KnownPeers { version, members, peers, addresses, .. } = known;
+        // A removed member that is still connected may expect an answer, so it stays a peer until
+        // it disconnects.
+        peers.retain(|id, peer| members.contains(id) || peer.is_connected());
+        addresses.forget_others(|id| peers.contains_key(&id));
+        for peer in peers.values() {
+            send_if_changed(&peer.preferred, addresses.addresses(peer.id, self.started.elapsed()).into_iter().next());
+        }
+        if !version.is_none() {
+            send_if_changed(&self.to_store, Some(addresses.to_store()));
+        }
+        self.changed.notify_one();
+    }
+
+    fn new_peer(&self, id: NodeId) -> Arc<Peer> {
+        Arc::new(Peer::new(id, self.started, &self.limits, &self.queues))
+    }
+
     fn all(&self) -> BTreeMap<NodeId, Arc<Peer>> {
-        let known = self.read();
-        let dialled = known.nonmembers.iter().chain(&known.members).filter(|(_, peer)| !peer.address.is_empty());
-        dialled.map(|(id, peer)| (*id, Arc::clone(peer))).collect()
+        self.read().peers.clone()
     }
 
     fn read(&self) -> RwLockReadGuard<'_, KnownPeers> {
@@ -210,43 +207,29 @@ impl Peers {
     }
 }
 
-impl Peer {
-    /// Wakes the tasks that dial this peer, because it has just connected to this node.
-    pub(super) fn has_connected(&self) {
-        self.seen.iter().for_each(Notify::notify_one);
-    }
+/// The addresses without that of this node.
+pub(super) fn others(own: NodeId, addresses: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, String> {
+    addresses.iter().filter(|(id, _)| **id != own).map(|(id, address)| (*id, address.clone())).collect()
+}
 
-    /// Resolves when the peer has connected since the last call, with the address that it sent.
-    pub(super) async fn connected(&self, purpose: ConnectionPurpose) -> String {
-        self.seen[usize::from(purpose == ConnectionPurpose::Bulk)].notified().await;
-        Some(self.own_address()).filter(|own| !own.is_empty()).unwrap_or_else(|| self.address.clone())
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, new: T) {
+    if *sender.borrow() != new {
+        sender.send_replace(new);
     }
+}
 
-    /// The IP addresses of a host name when it was last resolved.
-    pub(super) fn resolved(&self, address: &str) -> Option<Vec<SocketAddr>> {
-        self.resolved.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned()
-    }
-
-    /// Stores the IP addresses of a host name, and forgets names that are no longer in use.
-    pub(super) fn remember(&self, address: &str, resolved: &[SocketAddr], dialled: &[String]) {
-        let mut known = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|address, _| dialled.contains(address));
-        known.insert(address.to_owned(), resolved.to_vec());
-    }
-
-    fn own_address(&self) -> String {
-        self.own_address.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set_own_address(&self, address: String) {
-        *self.own_address.lock().unwrap_or_else(PoisonError::into_inner) = address;
-    }
-
-    pub(super) fn queue(&self, purpose: ConnectionPurpose) -> &PeerQueue {
-        match purpose {
-            ConnectionPurpose::Main => &self.main,
-            ConnectionPurpose::Bulk => &self.bulk,
-        }
+fn report(Disagreement { id, configured, logged, is_last_resort }: &Disagreement) {
+    if *is_last_resort {
+        tracing::warn!(
+            "node {id} is at {configured} according to this node's peers, but at {logged} according to the log, and it \
+             is not known which is newer. The second address is dialled if the first does not answer. Correct the \
+             peers, or record the new address in the cluster's members"
+        );
+    } else {
+        tracing::info!(
+            "node {id} is dialled at {configured}, and no longer at its address in the log, {logged}, because this \
+             node's peers were changed"
+        );
     }
 }
 
@@ -285,77 +268,86 @@ mod tests {
 
     const NODE_2: NodeId = NodeId(2);
     const NODE_3: NodeId = NodeId(3);
+    const VERSION: LogIndex = LogIndex(5);
 
     fn members(ids: &[u64]) -> BTreeMap<NodeId, String> {
         ids.iter().map(|id| (NodeId(*id), format!("host{id}:1"))).collect()
     }
 
     fn peers(ids: &[u64]) -> Peers {
-        Peers::new(NodeId(1), &members(ids), &TransportLimits::default())
+        Peers::new(NodeId(1), &members(ids), AddressTable::new(&members(ids)), &TransportLimits::default())
     }
 
-    fn guest(id: u64) -> PeerIdentity {
-        PeerIdentity { id: NodeId(id), address: format!("host{id}:1"), purpose: ConnectionPurpose::Main }
+    fn enter<'a>(peers: &'a Peers, id: u64, address: &str) -> Visit<'a> {
+        let (id, address) = (NodeId(id), address.to_owned());
+        let guest = PeerIdentity { id, address, purpose: ConnectionPurpose::Main, cluster: ClusterId::NONE };
+        peers.enter(&guest, Instant::now()).expect("it has no rival")
     }
 
-    fn dialled(peers: &Peers) -> Vec<(u64, String)> {
-        peers.all().into_iter().map(|(id, peer)| (id.0, peer.address.clone())).collect()
+    fn dialled(peers: &Peers) -> Vec<String> {
+        peers.all().values().filter_map(|peer| peer.preferred.borrow().clone()).collect()
     }
 
     #[test]
     fn remaining_members_keep_their_connection() {
         let peers = peers(&[1, 2]);
         let before = peers.get(NODE_2).unwrap();
-        peers.set_members(&members(&[1, 2, 3]));
+        peers.set_members(VERSION, &members(&[1, 2, 3]));
         assert!(Arc::ptr_eq(&before, &peers.get(NODE_2).unwrap()));
-        assert_eq!(dialled(&peers), [(2, "host2:1".to_owned()), (3, "host3:1".to_owned())]);
-        peers.set_members(&BTreeMap::from([(NODE_3, "elsewhere:1".to_owned())]));
-        assert_eq!(dialled(&peers), [(3, "elsewhere:1".to_owned())]);
+        assert_eq!(dialled(&peers), ["host2:1", "host3:1"]);
+        peers.set_members(VERSION, &BTreeMap::from([(NODE_3, "elsewhere:1".to_owned())]));
+        assert_eq!(dialled(&peers), ["elsewhere:1"]);
     }
 
     #[test]
     fn a_moved_member_is_tried_at_all_its_addresses() {
         let peers = peers(&[1, 2]);
-        peers.set_members(&BTreeMap::from([(NODE_2, "mistyped:1".to_owned())]));
-        peers.enter(PeerIdentity { address: "moved:1".to_owned(), ..guest(2) });
-        assert_eq!(peers.addresses_of(&peers.get(NODE_2).unwrap()), ["mistyped:1", "moved:1", "host2:1"]);
+        peers.set_members(VERSION, &BTreeMap::from([(NODE_2, "mistyped:1".to_owned())]));
+        enter(&peers, 2, "moved:1");
+        assert_eq!(peers.addresses_of(NODE_2), ["mistyped:1", "moved:1", "host2:1"]);
         // Another change of the members keeps the known addresses.
-        peers.set_members(&BTreeMap::from([(NODE_2, "again:1".to_owned())]));
-        assert_eq!(peers.addresses_of(&peers.get(NODE_2).unwrap()), ["again:1", "moved:1", "host2:1"]);
+        peers.set_members(VERSION, &BTreeMap::from([(NODE_2, "again:1".to_owned())]));
+        assert_eq!(peers.addresses_of(NODE_2), ["again:1", "moved:1", "host2:1"]);
+    }
+
+    #[test]
+    fn a_member_that_connects_before_the_log_is_read_is_dialled_where_it_says() {
+        let peers = peers(&[1]);
+        let _visit = enter(&peers, 2, "moved:1");
+        peers.set_members(VERSION, &members(&[1, 2]));
+        assert_eq!(peers.addresses_of(NODE_2), ["host2:1", "moved:1"]);
     }
 
     #[test]
     fn a_nonmember_is_answered_while_it_is_connected() {
         let peers = peers(&[1, 2]);
-        assert!(peers.admits(NODE_3) && !peers.admits(NodeId(1)) && !peers.admits(NodeId(0)));
-        let (stranger, _) = peers.enter(guest(3));
+        assert!(peers.has_room_for(NODE_3) && !peers.has_room_for(NodeId(1)) && !peers.has_room_for(NodeId(0)));
+        let stranger = enter(&peers, 3, "host3:1");
         assert_eq!(dialled(&peers).len(), 2);
-        peers.leave(&stranger);
-        assert_eq!(dialled(&peers), [(2, "host2:1".to_owned())]);
+        drop(stranger);
+        assert_eq!(dialled(&peers), ["host2:1"]);
     }
 
     #[test]
     fn connections_survive_joining_and_removal() {
         let peers = peers(&[1, 2]);
-        let (stranger, _) = peers.enter(guest(3));
-        let (member, _) = peers.enter(guest(2));
-        peers.set_members(&members(&[1, 3]));
-        assert!(
-            Arc::ptr_eq(&stranger, &peers.get(NODE_3).unwrap()) && Arc::ptr_eq(&member, &peers.get(NODE_2).unwrap())
-        );
-        peers.leave(&stranger);
-        peers.leave(&member);
-        assert_eq!(dialled(&peers), [(3, "host3:1".to_owned())]);
+        let (stranger, member) = (enter(&peers, 3, "host3:1"), enter(&peers, 2, "host2:1"));
+        peers.set_members(VERSION, &members(&[1, 3]));
+        assert!(Arc::ptr_eq(&stranger.peer, &peers.get(NODE_3).unwrap()));
+        assert!(Arc::ptr_eq(&member.peer, &peers.get(NODE_2).unwrap()));
+        drop((stranger, member));
+        assert_eq!(dialled(&peers), ["host3:1"]);
     }
 
     #[test]
     fn the_number_of_nonmembers_is_limited() {
         let peers = peers(&[1, 2]);
+        let mut visits = Vec::new();
         for id in 10..26 {
-            assert!(peers.admits(NodeId(id)));
-            peers.enter(guest(id));
+            assert!(peers.has_room_for(NodeId(id)));
+            visits.push(enter(&peers, id, "stranger:1"));
         }
-        assert!(!peers.admits(NodeId(26)));
-        assert!(peers.admits(NODE_2) && peers.admits(NodeId(10)), "members and those that are here already are let in");
+        assert!(!peers.has_room_for(NodeId(26)));
+        assert!(peers.has_room_for(NODE_2) && peers.has_room_for(NodeId(10)), "members and those that are here");
     }
 }

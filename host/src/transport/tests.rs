@@ -1,6 +1,7 @@
 //! Tests over real loopback sockets.
 
 mod connections;
+mod copies;
 mod tls;
 
 use std::collections::BTreeMap;

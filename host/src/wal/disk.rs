@@ -2,7 +2,7 @@
 //! fails and loses power on demand.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 #[cfg(unix)]
 use std::sync::Once;
@@ -321,6 +321,16 @@ fn room(dir: &Path) -> io::Result<u64> {
 #[cfg(not(unix))]
 fn room(_dir: &Path) -> io::Result<u64> {
     Ok(u64::MAX)
+}
+
+/// Durably replaces a file. It writes a temporary one and renames it, so that a crash leaves no partial file.
+pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let mut file = File::create(&temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 /// Creates a directory and its parents, each durably. Existing ones are left as they are.

@@ -1,7 +1,7 @@
 //! The file that identifies the owner of a data directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use amaters_cluster_core::types::NotAnId;
@@ -9,7 +9,7 @@ use amaters_cluster_core::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::error::{DataDirError, failed};
-use crate::wal::disk::sync_dir;
+use crate::wal::disk::replace_file;
 
 /// The directory format of this version, used since version 0.2.
 pub(super) const FORMAT: u32 = 5;
@@ -102,7 +102,6 @@ impl IdentityFile {
     }
 }
 
-/// Writes a temporary file and renames it, so that a crash leaves no partial file.
 pub(super) fn write_identity(dir: &Path, identity: &Identity, membership: ClusterFacts) -> Result<(), DataDirError> {
     let path = dir.join("identity");
     let mut content = IdentityFile {
@@ -118,12 +117,7 @@ pub(super) fn write_identity(dir: &Path, identity: &Identity, membership: Cluste
     let mut write = || {
         content.checksum = Some(content.sum().map_err(io::Error::other)?);
         let text = toml::to_string(&content).map_err(io::Error::other)?;
-        let temporary = dir.join("identity.tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(format!("# Whose data this is.\n{text}").as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        sync_dir(dir)
+        replace_file(&path, format!("# Whose data this is.\n{text}").as_bytes())
     };
     write().map_err(failed("write", &path))
 }

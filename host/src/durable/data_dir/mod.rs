@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/lock        locked exclusively while the node runs; contains its process id
 //! DIR/identity    the node, its cluster, and whether other members could restore it
+//! DIR/addresses   where the other nodes are; the transport writes it
 //! DIR/wal/        the journal: votes, entries, and the journal's unique id
 //! DIR/snapshots/  snapshots
 //! ```

@@ -259,7 +259,9 @@ impl RaftNodeBuilder {
         let _context = sockets.enter();
         let listener = listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
         let listener = listener.map_err(RaftError::Network)?;
-        let transport = Transport::start(config, listener, inlet, metrics, &stopping).map_err(RaftError::Network)?;
+        let data_dir = self.files.as_ref().map(|files| &*files.data_dir);
+        let transport =
+            Transport::start_in(data_dir, config, listener, inlet, metrics, &stopping).map_err(RaftError::Network)?;
         Ok(RunningTransport { transport, stop })
     }
 }

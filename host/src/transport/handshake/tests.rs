@@ -24,6 +24,16 @@ const DIALLER: LocalIdentity<'_> = LocalIdentity {
     cluster_id: ClusterId::NONE,
 };
 
+/// Performs the accepting side of a handshake.
+async fn welcome(
+    stream: &mut tokio::io::DuplexStream,
+    own: &LocalIdentity<'_>,
+    admits: impl Fn(NodeId) -> Result<(), Refusal>,
+) -> Result<PeerIdentity, CloseReason> {
+    let outcome = listen(stream, own, admits).await;
+    answer(stream, own, outcome).await
+}
+
 /// Performs a handshake: `dialler` dials node 2, and `own` answers, with these peers.
 async fn meet(
     dialler: &LocalIdentity<'_>,
@@ -101,7 +111,12 @@ async fn both_sides_learn_the_outcome_and_its_reason() {
     assert_eq!(dialler.expect("let in"), "h:8", "where operators ask it");
     assert_eq!(
         guest.expect("welcome"),
-        PeerIdentity { id: NodeId(1), address: "h:1".to_owned(), purpose: ConnectionPurpose::Bulk }
+        PeerIdentity {
+            id: NodeId(1),
+            address: "h:1".to_owned(),
+            purpose: ConnectionPurpose::Bulk,
+            cluster: ClusterId::NONE
+        }
     );
     for (cluster, own, peers, reason, said) in [
         ("b", 2, vec![1], "wrong_cluster", "node 2 answered and refused: it belongs to another cluster"),

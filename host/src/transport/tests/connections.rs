@@ -152,7 +152,7 @@ async fn silent_connections_do_not_lock_out_a_peer() {
 }
 
 #[tokio::test]
-async fn a_newer_connection_of_a_peer_replaces_the_older() {
+async fn a_half_open_connection_does_not_keep_a_peer_out() {
     let (mut listeners, addresses) = listeners(2).await;
     let node = TestNode::start(2, listeners.remove(1), &addresses, patient());
     let port: SocketAddr = addresses[&NodeId(2)].parse().unwrap();

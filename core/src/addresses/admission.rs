@@ -1,0 +1,100 @@
+//! Tells a member that connects again from a second process with its identity.
+//!
+//! A copy of a data directory has the ids and the certificate of the original. But a member that
+//! has restarted or reconnected no longer sends on its old connection, while the original of a
+//! copy does. So a caller waits until the member's connection has ended or is silent, and is
+//! refused if the member is heard meanwhile.
+
+use std::time::Duration;
+
+/// The longest pause of a sender on its main connection.
+pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After this silence, a member no longer answers: three keep-alives are missing.
+const SILENCE: Duration = Duration::from_millis(1500);
+
+/// Bytes that arrive within this time after a caller may have left before it, from the same process.
+const IN_FLIGHT: Duration = Duration::from_millis(500);
+
+/// The silence after which a process that was refused takes the member's place. Until then, the
+/// member can restart or pause without losing its place to a copy that keeps calling.
+const SILENCE_FOR_COPY: Duration = Duration::from_secs(10);
+
+/// A process that connects with a member's identity.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    /// The time since it introduced itself on this connection.
+    pub waited: Duration,
+    /// Whether it names another address than the member did last
+    /// ([`AddressTable::is_other_address`](super::AddressTable::is_other_address)).
+    pub has_other_address: bool,
+    /// Whether a process with its address was refused since this node started.
+    pub was_refused: bool,
+}
+
+/// What a node knows about the process that it has accepted as a member.
+#[derive(Clone, Copy, Debug)]
+pub struct Presence {
+    /// Whether its main connection to this node is open, or seems to be.
+    pub is_connected: bool,
+    /// The time since bytes arrived on such a connection, or else since this node started.
+    pub silent_for: Duration,
+}
+
+/// The decision about a caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// It is the member. Its connection replaces an earlier one.
+    Accept,
+    /// It is not known yet: ask again soon.
+    Wait,
+    /// It is a second process. Its address must not be stored.
+    Refuse,
+}
+
+impl Presence {
+    /// Decides about a caller.
+    #[must_use]
+    pub fn admit(self, caller: Caller) -> Admission {
+        let is_known_copy = caller.has_other_address && caller.was_refused;
+        let is_heard = self.is_connected && self.silent_for + IN_FLIGHT <= caller.waited;
+        let has_rival = self.is_connected || caller.has_other_address;
+        if is_known_copy && self.silent_for < SILENCE_FOR_COPY {
+            Admission::Refuse
+        } else if !has_rival || self.silent_for >= SILENCE {
+            Admission::Accept
+        } else if is_heard {
+            Admission::Refuse
+        } else {
+            Admission::Wait
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission::{Accept, Refuse, Wait};
+    use super::*;
+
+    #[test]
+    fn a_caller_is_accepted_only_while_the_member_does_not_answer() {
+        let (same, other, copy) = ((false, false), (true, false), (true, true));
+        for (what, is_connected, silent_for, (has_other_address, was_refused), waited, expected) in [
+            ("a restart", false, 0, same, 0, Accept),
+            ("a restart after a refusal", false, 0, (false, true), 0, Accept),
+            ("a half-open connection", true, 1400, same, 1000, Wait),
+            ("a half-open connection, later", true, 1500, same, 1100, Accept),
+            ("bytes that were in flight", true, 100, same, 500, Wait),
+            ("a copy with the same flags", true, 100, same, 600, Refuse),
+            ("a copy with its own flags", true, 0, other, 500, Refuse),
+            ("a copy that calls before the member", false, 100, other, 100, Wait),
+            ("a move", false, 1500, other, 0, Accept),
+            ("a copy while the member restarts", false, 9000, copy, 0, Refuse),
+            ("a copy of a member that has gone", false, 10_000, copy, 0, Accept),
+        ] {
+            let member = Presence { is_connected, silent_for: Duration::from_millis(silent_for) };
+            let caller = Caller { waited: Duration::from_millis(waited), has_other_address, was_refused };
+            assert_eq!(member.admit(caller), expected, "{what}");
+        }
+    }
+}
