@@ -11,7 +11,8 @@ use redis::{Connection, ErrorKind, RedisError, ServerError, Value, cmd};
 use super::RemoteOptions;
 use crate::{Error, Result};
 
-/// Time limit of a connection's set-up, and of each answer: longer than a node's own limit.
+/// Time limit of a connection's set-up, and of each answer: longer than a node's own limit. It
+/// doubles each time that it has passed, or a command that takes longer would never get its answer.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Pause after all nodes have been tried.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -69,9 +70,10 @@ impl Client {
             self.take_number();
         }
         let (mut may_be_applied, mut last) = (false, "none, because all connections were busy".to_owned());
-        let mut attempts = 0;
+        let (mut attempts, mut limit) = (0, ATTEMPT);
         while Instant::now() < deadline {
-            let reason = match self.attempt(access, command, deadline) {
+            let began = Instant::now();
+            let reason = match self.attempt(access, command, limit.min(deadline.saturating_duration_since(began))) {
                 Ok(value) => return Ok(value),
                 Err(Setback::Final(error)) => return Err(error),
                 Err(Setback::Denied(reason)) if may_be_applied => return Err(unknown_outcome(&reason)),
@@ -96,6 +98,9 @@ impl Client {
             };
             last = format!("{}: {reason}", self.nodes[self.turn].get_connection_info().addr());
             (self.connection, self.turn) = (None, (self.turn + 1) % self.nodes.len());
+            if began.elapsed() >= limit {
+                limit *= 2;
+            }
             attempts += 1;
             if attempts % self.nodes.len() == 0 {
                 sleep(PAUSE);
@@ -110,7 +115,7 @@ impl Client {
         if self.connection.is_some() && self.session.is_some() {
             self.take_number();
             let close = cmd("SESSION").arg("CLOSE").get_packed_command();
-            let _ = self.attempt(Access::Write, &close, Instant::now() + ATTEMPT);
+            let _ = self.attempt(Access::Write, &close, ATTEMPT);
         }
     }
 
@@ -121,8 +126,8 @@ impl Client {
         }
     }
 
-    fn attempt(&mut self, access: Access, command: &[u8], deadline: Instant) -> Result<Value, Setback> {
-        let limit = deadline.saturating_duration_since(Instant::now()).clamp(Duration::from_millis(1), ATTEMPT);
+    fn attempt(&mut self, access: Access, command: &[u8], limit: Duration) -> Result<Value, Setback> {
+        let limit = limit.max(Duration::from_millis(1));
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => {

@@ -11,6 +11,7 @@ use std::{fs, io, thread};
 use redis::{Commands as _, cmd};
 use ukehi_harness::process::{PATIENCE, Processes, wait_until};
 use ukehi_harness::stop::StopOnDrop;
+use ukehi_harness::timeouts::Timeouts;
 use ukehi_keyvalue::{Backend, RemoteBackend, RemoteOptions};
 
 use super::contract;
@@ -26,9 +27,8 @@ fn backend(options: RemoteOptions) -> Arc<dyn Backend> {
 
 #[test]
 fn a_cluster_keeps_the_contract_and_shares_its_data_with_redis_clients() {
-    // The backend waits only 3 s for each answer, and large values take long to enter a sandbox
-    // that is not optimised.
-    let cluster = Processes::start_with(3, &["--engine", "native"]);
+    // The largest batch occupies a node that is not optimised for seconds, and longer in a sandbox.
+    let cluster = Processes::prepare(3, &["--engine", "native"]).with(Timeouts::VeryLong).started();
     let backend = backend(options(&cluster));
     contract::check(&backend);
     contract::check_atomicity(&vec![Arc::clone(&backend); 4]);
