@@ -47,6 +47,22 @@ fn moved_members_stay_connected_when_the_membership_changes() {
 }
 
 #[test]
+fn all_members_move_one_at_a_time() {
+    let mut cluster = Processes::start(3);
+    let first_flags = [1, 2, 3].map(|id| cluster.arguments(id));
+    for (id, flags) in (1..).zip(first_flags) {
+        cluster.stop(id);
+        let old = cluster.node(id).listen.to_string();
+        cluster.relocate(id);
+        let new = cluster.node(id).listen.to_string();
+        let moved = |flag: &String| flag.strip_suffix(&old).map_or(flag.clone(), |id| format!("{id}{new}"));
+        cluster.restart_with(id, &flags.iter().map(moved).collect::<Vec<_>>());
+        wait_until("the moved node takes a write", || cluster.node(id).connect().set::<_, _, ()>("a", id).ok());
+        cluster.settled();
+    }
+}
+
+#[test]
 fn members_with_a_mistyped_address_are_reached() {
     let mut cluster = Processes::start(3);
     let third = format!("3={}", cluster.node(3).listen);

@@ -15,6 +15,7 @@ mod backup;
 mod bad_input;
 mod changed_addresses;
 mod clients;
+mod cloned_disks;
 mod contract;
 mod databases;
 mod deploy;

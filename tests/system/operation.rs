@@ -13,6 +13,7 @@ use std::time::Duration;
 use redis::TypedCommands as _;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use ukehi_harness::certificates::Certificates;
+use ukehi_harness::files::copy_directory;
 use ukehi_harness::process::{
     PATIENCE, Processes, free_ports, many_connections, restore, said, ukehi, wait_for, wait_until, write_script,
 };
@@ -136,20 +137,6 @@ fn a_support_bundle_has_what_helps_and_no_secret() {
     }
     let (done, told) = said(&mut bundle);
     assert!(!done && told.contains("can't be created"), "it is never overwritten: {told}");
-}
-
-/// Copies the files of a stopped node.
-fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a new directory");
-    for entry in fs::read_dir(from).expect("it can be read") {
-        let entry = entry.expect("it can be read");
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() {
-            copy_directory(&from, &to);
-        } else {
-            fs::copy(&from, &to).expect("it can be copied");
-        }
-    }
 }
 
 /// A cluster whose node 1, which is stopped, has another log than the others, since node 3 got an

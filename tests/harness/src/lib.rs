@@ -2,7 +2,7 @@
 //!
 //! - [`process`]: clusters of real processes; [`certificates`] for them; [`apps`]: clusters that serve apps.
 //! - [`timeouts`] of nodes: long ones for tests, and those of the product for benchmarks.
-//! - [`built`]: the paths of programs and components.
+//! - [`built`]: the paths of programs and components; [`files`]: copies of directories.
 //! - [`load`]: clients that record acknowledged writes; [`counting_clients`]: clients that record
 //!   errors and pauses; [`pooled_client`]: clients with a connection pool; [`greedy`]: clients that
 //!   request large answers; [`closed_loop`]: clients that measure latencies.
@@ -24,6 +24,7 @@ pub mod counting_clients;
 pub mod damage;
 pub mod damaged;
 pub mod external_programs;
+pub mod files;
 pub mod greedy;
 pub mod limit;
 pub mod load;

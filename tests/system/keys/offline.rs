@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use amaters_cluster::wal::{Body, WalError, WalReader};
 use redis::Commands;
+use ukehi_harness::files::copy_directory;
 use ukehi_harness::process::{Processes, said, ukehi};
 
 /// The position of the journal's id in a segment header.
@@ -66,7 +67,7 @@ fn a_rollback_of_the_log_is_detected_with_a_recorded_chain_head() {
     let () = one.node(1).connect().set("a", 1).expect("acknowledged");
     one.stop(1);
     let yesterday = one.data_dir(1).with_extension("yesterday");
-    copy(&one.data_dir(1), &yesterday);
+    copy_directory(&one.data_dir(1), &yesterday);
     one.restart(1);
     one.leader();
     let () = one.node(1).connect().set("a", 2).expect("acknowledged");
@@ -198,16 +199,4 @@ fn flipped(segment: &[u8], record: u64, place: RecordOffset) -> Vec<u8> {
     let sum = crc32fast::hash(&[&bytes[JOURNAL], &bytes[at..sum_at]].concat());
     bytes[sum_at..sum_at + 4].copy_from_slice(&sum.to_le_bytes());
     bytes
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("ours");
-    for entry in fs::read_dir(from).expect("ours").map(|entry| entry.expect("ours")) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() {
-            copy(&from, &to);
-        } else {
-            fs::copy(&from, &to).expect("ours");
-        }
-    }
 }

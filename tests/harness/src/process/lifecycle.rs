@@ -16,6 +16,11 @@ impl Processes {
 
     /// Starts a node's process.
     pub fn restart(&mut self, id: u64) {
+        self.restart_with(id, &self.arguments(id));
+    }
+
+    /// Starts a node's process with other arguments than [`Processes::arguments`].
+    pub fn restart_with(&mut self, id: u64, arguments: &[String]) {
         let log = File::options().create(true).append(true).open(self.log_path(id)).expect("the log can be opened");
         let errors = log.try_clone().expect("a file can be shared");
         let mut program = ukehi();
@@ -23,7 +28,7 @@ impl Processes {
             program.env("UKEHI_TEST_COMPONENT", earlier_component());
         }
         let child = program
-            .args(self.arguments(id))
+            .args(arguments)
             .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log)
