@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use amaters_cluster_core::SUPPORTED_LEVEL;
 use ukehi_harness::counting_clients::CountingClients;
 use ukehi_harness::external_programs::skip;
-use ukehi_harness::process::Version::{Present, Previous};
+use ukehi_harness::load::{LoadSize, RunningWriters};
+use ukehi_harness::process::Version::{Other, Present, Previous};
 use ukehi_harness::process::{Process, Processes, wait_until};
 use ukehi_harness::ram_disk::RamDisk;
 use ukehi_harness::slow_disk::SlowDisk;
@@ -69,6 +71,34 @@ fn h80_new_features_wait_for_the_last_upgrade() {
     assert!(!cluster.ended(3).success());
     let log = cluster.log(3);
     assert!(log.contains("this version knows levels up to 2: start the version that ran here before"), "{log}");
+}
+
+#[test]
+#[ignore = "needs a released program in UKEHI_OTHER"]
+fn a_released_cluster_is_upgraded_under_load() {
+    if std::env::var_os("UKEHI_OTHER").is_none() {
+        return skip("the upgrade of a released program", "name one in UKEHI_OTHER");
+    }
+    let mut cluster = Processes::prepare(3, &[]);
+    (1..=3).for_each(|id| cluster.install(id, Other));
+    let mut cluster = cluster.started();
+    let clients = CountingClients::start(cluster.nodes(), 4);
+    let writers = RunningWriters::start(cluster.nodes(), LoadSize { writers: 4, keys: 1000, value: 100 });
+    for (id, version) in [(1, Present), (2, Present), (2, Other), (2, Present), (3, Present)] {
+        writers.let_them_write(500);
+        cluster.stop(id);
+        cluster.install(id, version);
+        cluster.restart(id);
+        cluster.ready(id);
+    }
+    for node in cluster.nodes() {
+        wait_until("it has the new features", || node.status().filter(|it| it.feature_level == SUPPORTED_LEVEL.0));
+    }
+    writers.let_them_write(500);
+    assert_eq!(clients.stop().errors, Vec::<String>::new());
+    let expected = writers.stop();
+    cluster.settled();
+    cluster.nodes().iter().for_each(|node| assert_eq!(expected.lost_at(node), Vec::<String>::new()));
 }
 
 /// Whether `/readyz` succeeds, and whether a write and a read do.

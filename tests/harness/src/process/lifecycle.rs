@@ -1,7 +1,7 @@
 //! The processes of a cluster's nodes: their starts, signals and ends.
 
 use std::fs::File;
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -24,8 +24,10 @@ impl Processes {
         let log = File::options().create(true).append(true).open(self.log_path(id)).expect("the log can be opened");
         let errors = log.try_clone().expect("a file can be shared");
         let mut program = ukehi();
-        if self.node(id).version == Version::Previous {
-            program.env("UKEHI_TEST_COMPONENT", earlier_component());
+        match self.node(id).version {
+            Version::Previous => _ = program.env("UKEHI_TEST_COMPONENT", earlier_component()),
+            Version::Other => program = Command::new(std::env::var_os("UKEHI_OTHER").expect("UKEHI_OTHER is set")),
+            Version::Present => {}
         }
         let child = program
             .args(arguments)

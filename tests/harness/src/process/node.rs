@@ -14,6 +14,8 @@ use crate::certificates::Certificates;
 pub enum Version {
     /// The component of the previous version, which supports fewer features.
     Previous,
+    /// Another build, such as a release: the program that `UKEHI_OTHER` names.
+    Other,
     /// The present one.
     Present,
 }
