@@ -24,9 +24,8 @@ fn write(nodes: &[&Process]) -> u64 {
                 let (node, value) = (nodes[writer % nodes.len()], vec![b'x'; MB]);
                 while goes_on() {
                     let Some(mut client) = node.try_connect() else { continue };
-                    while goes_on()
-                        && client.set(format!("{writer}-{}", done.load(Ordering::Relaxed) % 20), &value).is_ok()
-                    {
+                    // Few keys, since the small node writes the whole state again after every few values.
+                    while goes_on() && client.set(writer, &value).is_ok() {
                         done.fetch_add(1, Ordering::Relaxed);
                     }
                 }
