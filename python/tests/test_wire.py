@@ -10,6 +10,7 @@ import unittest
 from pathlib import Path
 
 from helpers import addresses, until_async
+from ukehi._component.contract import ClusterId, MemberStatus
 from ukehi._log import NodeLog
 from ukehi._network import wire
 from ukehi._network.address import parse
@@ -25,6 +26,8 @@ class Messages(unittest.TestCase):
         golden = dict(line.split() for line in lines if line and not line.startswith("#"))
         hello = wire.Hello(sender=1, receiver=2, lane=0, encrypted=False, cluster="dev", address="h:1")
         self.assertEqual(wire.encode_hello(hello).hex(), golden["hello"])
+        with_id = wire.encode_hello(hello._replace(cluster_id=ClusterId.parse(bytes(range(16)).hex())))
+        self.assertEqual(with_id[28:44], bytes(range(16)))
         self.assertEqual(wire.encode_reply(0, 2).hex(), golden["accepted"])
         self.assertEqual(wire.encode_reply(2, 2).hex(), golden["another-cluster"])
         self.assertEqual(wire.encode_frame(b"abc").hex(), golden["frame-abc"])
@@ -108,6 +111,45 @@ class Links(unittest.IsolatedAsyncioTestCase):
         is_broken, server = False, await asyncio.start_server(forward, *(parse(link) or ()))
         await until_async("an envelope after the link is back", is_heard)
         server.close()
+
+    async def test_a_half_open_connection_keeps_nobody_out(self) -> None:
+        peers = addresses(2)
+        receiver = network(2, peers, lambda *_: None)
+        receiver.start()
+        self.addAsyncCleanup(receiver.close)
+        readers = []
+        for _ in range(2):
+            reader, writer = await asyncio.open_connection(*(parse(peers[2]) or ()))
+            self.addCleanup(writer.close)
+            writer.write(wire.encode_hello(wire.Hello(1, 2, 0, False, "ukehi", peers[1])))
+            await wire.read_reply(reader, 2)
+            readers.append(reader)
+        self.assertEqual(await readers[0].read(), b"", "the older connection is closed")
+
+    async def test_only_a_node_that_has_begun_alone_hears_another_cluster(self) -> None:
+        self.assertEqual([await self.call_only_member(version) for version in (1, 2)], [{2}, set()])
+
+    async def call_only_member(self, version: int) -> set[int]:
+        """Lets node 2 of another cluster and node 1 send to each other. Returns the nodes that are heard."""
+        peers, heard = addresses(2), set()
+        members = [MemberStatus(id, address, "voter") for id, address in peers.items()]
+        networks = {id: network(id, {id: peers[id]}, lambda sender, _: heard.add(sender)) for id in peers}
+        for id, it in networks.items():
+            it.start()
+            self.addAsyncCleanup(it.close)
+            it.set_members(version, ClusterId(0, id), members[:id])
+        with self.assertLogs("ukehi", logging.WARNING) as logs:
+
+            async def is_reported() -> bool:
+                networks[1].send(2, b"answer")
+                networks[2].send(1, b"call")
+                is_answered = heard or "it refuses: it belongs to another cluster" in str(logs.output)
+                return bool(is_answered) and f"cluster of the same name, {ClusterId(0, 2)}" in str(logs.output)
+
+            await until_async("the call is reported", is_reported)
+        for it in networks.values():
+            await it.close()
+        return heard
 
     async def test_a_stranger_is_refused_with_advice(self) -> None:
         one, two = addresses(2).values()

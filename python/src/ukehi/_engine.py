@@ -20,6 +20,7 @@ from ._imports import imports
 from ._inbox import Inbox
 from ._keys import read_keys
 from ._log import NodeLog
+from ._network.address_file import AddressFile
 from ._network.tcp import Tcp
 from ._network.tls import Certificates
 from ._options import Options, configure
@@ -136,11 +137,11 @@ class Engine:
         self.term, self.leader = term, leader
         self.emit("leader", leader)
 
-    def set_members(self, cluster: ClusterId, members: list[MemberStatus]) -> None:
+    def set_members(self, version: int, cluster: ClusterId, members: list[MemberStatus]) -> None:
         if any(cluster):
             self.storage.remember(cluster)
         if self.network:
-            self.network.set_members(members)
+            self.network.set_members(version, cluster, members)
         self.members = members
         self.emit("members", members)
 
@@ -240,6 +241,7 @@ class Engine:
             certificates=certificates,
             receive=self.inbox.receive,
             log=self.log,
+            file=AddressFile(options.data_dir, self.worker, self.log) if options.data_dir else None,
         )
         self.network.start()
 

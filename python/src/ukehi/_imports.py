@@ -123,7 +123,7 @@ class Network(Interface):
             self.engine.network.send(to, envelope, lane=1)
 
     def members(self, version: int, cluster: ClusterId, members: list[MemberStatus]) -> None:
-        self.engine.set_members(cluster, members)
+        self.engine.set_members(version, cluster, members)
 
 
 class Machine(Interface):

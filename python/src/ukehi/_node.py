@@ -92,7 +92,7 @@ class Node:
         data_dir: the directory for log, votes and snapshots, which is created if needed. Only one node can use it.
             `None` keeps everything in memory, for tests.
         peers: the addresses of all nodes by their ids, such as `{1: "localhost:7101", 2: …}`. A single node needs
-            none.
+            none. An address that has changed since the last start replaces the one in the log.
         listen: where this node accepts connections, if that is not its address in `peers`.
         voters: the initial members of the cluster, 1 to 7 nodes including this one; by default all of `peers`. A new
             cluster starts once all of them are running. From then on, the log determines the membership. A node that

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
-KEEP_ALIVE = 10.0
-"""The interval of keep-alive frames, in seconds."""
+KEEP_ALIVE = 0.5, 10.0
+"""The interval of keep-alive frames, by lane, in seconds. By those of lane 0, a peer tells a node from its copy."""
 
 HANDSHAKE_TIMEOUT = 5.0
 RECONNECT_DELAY = 0.1
@@ -45,10 +45,14 @@ UNREACHABLE_WARNING = 10.0
 
 
 class Link:
-    """Sends envelopes to a peer, and reconnects until it is closed."""
+    """Sends envelopes to a peer. It tries the peer's addresses in turn, and reconnects until it is closed."""
 
-    def __init__(self, network: Tcp, to: int, lane: int, address: str) -> None:
-        self._network, self._to, self._lane, self.address = network, to, lane, address
+    def __init__(self, network: Tcp, to: int, lane: int) -> None:
+        self._network, self._to, self._lane = network, to, lane
+        self.reached_at: str | None = None  # the address of the open connection
+        self.seen_at: str | None = None  # an address at which the peer was just seen: the next attempt goes there
+        self._dialled = ""  # the address of the latest attempt
+        self._preferred = self._addresses()[:1]
         self._loop = asyncio.get_running_loop()
         self._writer: asyncio.StreamWriter | None = None
         self._frames: list[bytes] = []
@@ -68,8 +72,29 @@ class Link:
             self._loop.call_soon(self._flush)  # one write for all envelopes of a turn
         self._frames.append(wire.encode_frame(envelope))
 
+    def follow_addresses(self) -> None:
+        """Moves to the first address of the peer, if that has changed."""
+        preferred = self._addresses()[:1]
+        if preferred and preferred != self._preferred:
+            self._preferred = preferred
+            if preferred != [self._dialled]:
+                self.close()
+                self.seen_at, self._task = preferred[0], self._loop.create_task(self._run())
+
     def close(self) -> None:
         self._task.cancel()
+        self._writer = self.reached_at = None
+
+    def _addresses(self) -> list[str]:
+        return self._network.addresses(self._to, self._lane)
+
+    def _next_address(self) -> str:
+        """The address for the next attempt. It is empty if the peer has none."""
+        addresses, seen_at, self.seen_at = self._addresses(), self.seen_at, None
+        if seen_at and seen_at in addresses:
+            return seen_at
+        after = addresses.index(self._dialled) + 1 if self._dialled in addresses else 0
+        return addresses[after % len(addresses)] if addresses else ""
 
     def _flush(self) -> None:
         frames, self._frames = self._frames, []
@@ -86,25 +111,43 @@ class Link:
 
     async def _run(self) -> None:
         while True:
-            stream = None
+            address = self._dialled = self._next_address()
             try:
-                stream = await self._connect()
-                await self._use(*stream)
-            except (OSError, EOFError, asyncio.TimeoutError, wire.ProtocolError, RuntimeError) as error:
-                self._log(error)
-            finally:
-                self._writer = None
-                if stream:
-                    self._disconnected_at = self._loop.time()
-                    stream[1].transport.abort()
+                if address:
+                    await self._serve(address)
+            except (OSError, EOFError, asyncio.TimeoutError, wire.ProtocolError, RuntimeError, ValueError) as error:
+                if isinstance(error, wire.RefusedError) and error.code == wire.SECOND_PROCESS:
+                    self._network.table.refused_at(self._to, address)
+                self._log(address, error)
             await asyncio.sleep(RECONNECT_DELAY)
 
-    async def _connect(self) -> Stream:
+    async def _serve(self, address: str) -> None:
+        """Makes one connection, and uses it. Only one says hello: the peer would take another for a second process."""
+        stream = await self._connect(address)
+        if not stream:
+            return
+        reader, writer = stream
+        timeout = self._loop.call_later(HANDSHAKE_TIMEOUT, reader.set_exception, asyncio.TimeoutError())
+        try:
+            writer.write(wire.encode_hello(self._network.hello(self._to, self._lane)))
+            await wire.read_reply(reader, self._to)
+            timeout.cancel()
+            self.reached_at = self.seen_at = address
+            self._network.table.answered_at(self._to, address)
+            self._network.update()
+            await self._use(reader, writer)
+        finally:
+            timeout.cancel()
+            if self._writer is writer:
+                self._writer, self.reached_at, self._disconnected_at = None, None, self._loop.time()
+            writer.transport.abort()
+
+    async def _connect(self, address: str) -> Stream | None:
         """Makes a second attempt while there is no answer, and repeats that, to notice a restored link soon.
 
-        The first one continues, in case the round trip is long.
+        The first one continues, in case the round trip is long. Gives up if the peer is seen at another address.
         """
-        first = self._loop.create_task(asyncio.wait_for(self._attempt(), HANDSHAKE_TIMEOUT))
+        first = self._loop.create_task(asyncio.wait_for(self._attempt(address), HANDSHAKE_TIMEOUT))
         attempts = [first]
         try:
             while True:
@@ -116,16 +159,18 @@ class Link:
                     return connected.result()
                 if done:
                     return done[0].result()  # raises the error
+                if self.seen_at not in (None, address):
+                    return None
                 for attempt in attempts[1:]:
                     attempt.cancel()
-                attempts = [first, self._loop.create_task(self._attempt())]
+                attempts = [first, self._loop.create_task(self._attempt(address))]
         finally:
             for attempt in attempts:
                 attempt.add_done_callback(discard)
                 attempt.cancel()
 
-    async def _attempt(self) -> Stream:
-        host, port = parse(self.address) or ("", 0)
+    async def _attempt(self, address: str) -> Stream:
+        host, port = parse(address) or ("", 0)
         certificates = self._network.certificates
         context = certificates.client if certificates else None
         reader, writer = await asyncio.open_connection(
@@ -136,8 +181,6 @@ class Link:
                 peer = certificates.peer(writer.get_extra_info("ssl_object"))
                 if peer != self._to:
                     raise wire.ProtocolError(f"node {peer} answers in its place: correct the address")
-            writer.write(wire.encode_hello(self._network.hello(self._to, self._lane)))
-            await wire.read_reply(reader, self._to)
         except BaseException:
             writer.transport.abort()
             raise
@@ -157,19 +200,19 @@ class Link:
         try:
             while not any(end.done() for end in ends):
                 writer.write(wire.encode_frame(b""))
-                await asyncio.wait(ends, timeout=KEEP_ALIVE, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(ends, timeout=KEEP_ALIVE[self._lane], return_when=asyncio.FIRST_COMPLETED)
         finally:
             for end in ends:
                 end.add_done_callback(discard)
                 end.cancel()
 
-    def _log(self, error: Exception) -> None:
+    def _log(self, address: str, error: Exception) -> None:
         is_refusal = isinstance(error, (wire.ProtocolError, ssl.SSLError))
         is_early = self._loop.time() - self._disconnected_at < UNREACHABLE_WARNING
         reason = tls.explain(error) if str(error) else "no answer"
         advice = "" if is_refusal else ". Is it running, and is its address right?"
         level = logging.INFO if is_early and not is_refusal else logging.WARNING
-        self._network.log.throttled(level, f"can't connect to node {self._to} at {self.address}: {reason}{advice}")
+        self._network.log.throttled(level, f"can't connect to node {self._to} at {address}: {reason}{advice}")
 
 
 def discard(task: asyncio.Task[Any]) -> None:

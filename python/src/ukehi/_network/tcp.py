@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, NoReturn
 
-from .._component.contract import MemberStatus
+from .._component.contract import ClusterId, MemberStatus
 from .._log import NodeLog
 from ..errors import StartError
 from . import tls, wire
 from .address import listen, parse
+from .address_file import AddressFile
+from .address_table import AddressTable
+from .admission import Admission, Caller, Presence
 from .link import HANDSHAKE_TIMEOUT, Link
 from .tls import Certificates
 
@@ -22,6 +26,9 @@ IDLE_TIMEOUT = 30.0
 
 MAX_HANDSHAKES = 64
 MAX_NON_MEMBERS = 16
+
+ADMISSION_INTERVAL = 0.02
+"""How often the decision about a caller that waits is made again, in seconds."""
 
 HOW_TO_USE_TLS = """where other machines reach this node: expected certificates. Make them once, and give each node \
 its own:
@@ -45,14 +52,20 @@ class Tcp:
         certificates: Certificates | None,
         receive: Callable[[int, bytes], None],
         log: NodeLog,
+        file: AddressFile | None = None,
     ) -> None:
         self.id, self.cluster, self.certificates, self.log = id, cluster, certificates, log
         self._peers, self._listen, self._encrypted, self._receive = peers, listen, encrypted, receive
-        self._addresses = dict(peers)
-        self._members = set(peers)
+        configured = {peer: address for peer, address in peers.items() if peer != id}
+        self.table = file.restore(configured) if file else AddressTable(configured, "logged")
+        self._file = file
+        self._members = set(configured)  # the members other than this node
+        self._version, self._cluster_id = 0, wire.NO_CLUSTER  # of the configuration
+        self._is_running = False
+        self._presences: dict[int, Presence] = {}
         self._links: dict[tuple[int, int], Link] = {}  # outgoing connections, by node and lane
         self._accepted: dict[tuple[int, int], asyncio.StreamWriter] = {}  # incoming ones
-        self._heard: dict[int, float] = {}  # when each peer was last heard
+        self._heard: dict[int, float] = {}  # when each peer last sent more than a keep-alive
         self._handshakes: list[asyncio.Task[None]] = []
         self._tasks: set[asyncio.Task[Any]] = set()
         self._sockets: list[socket.socket] = []
@@ -63,28 +76,45 @@ class Tcp:
         self._sockets = listen(self._listen)
         for listener in self._sockets:
             self._spawn(self._accept(listener))
+        self._started_at, self._is_running = self._loop.time(), True
         self._spawn(self._supervise())
 
     def send(self, to: int, envelope: bytes, lane: int = 0) -> None:
         """Sends an envelope, or drops it while the peer is unreachable: Raft repeats what is lost."""
-        address = self._addresses.get(to)
-        link = self._links.get((to, lane))
-        if link and link.address != address:
-            self._links.pop((to, lane)).close()
-            link = None
-        if not link and address:
-            link = self._links[to, lane] = Link(self, to, lane, address)
+        link = self._link(to, lane)
         if link:
             link.send(envelope)
 
-    def set_members(self, members: list[MemberStatus]) -> None:
-        self._addresses.update({it.id: it.address for it in members if parse(it.address)})
-        self._members = {it.id for it in members}
-        for to, _ in list(self._links):
-            self._forget_non_member(to)
+    def set_members(self, version: int, cluster: ClusterId, members: list[MemberStatus]) -> None:
+        """Takes a version of the configuration. Version 0 has the initial members of a node without a log."""
+        others = {it.id: it.address for it in members if it.id != self.id}
+        if version:
+            reported = set(self.table.disagreements() if self._version else ())
+            self.table.set_logged(others)
+            for level, message in sorted(set(self.table.disagreements()) - reported):
+                self.log.write(level, message)
+        self._version, self._cluster_id, self._members = version, cluster, set(others)
+        self.update()
+
+    def update(self) -> None:
+        """Follows a change of members, addresses or connections: forgets former peers, dials, and stores."""
+        if not self._is_running:
+            return
+        self.table.forget_others(self._is_peer)
+        self._heard = {id: it for id, it in self._heard.items() if self._is_peer(id)}
+        self._presences = {id: it for id, it in self._presences.items() if self._is_peer(id)}
+        for to, lane in list(self._links):
+            if self._is_peer(to):
+                self._links[to, lane].follow_addresses()
+            else:
+                self._links.pop((to, lane)).close()
+        # Also without envelopes: from lane 0, a member learns where this node is, and that it is running.
+        for member in self._members:
+            self._link(member, 0)
+        self._store()
 
     async def close(self) -> None:
-        self._addresses.clear()  # prevents new connections
+        self._is_running = False  # prevents new connections
         for listener in self._sockets:
             listener.close()
         for link in self._links.values():
@@ -95,11 +125,36 @@ class Tcp:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def hello(self, to: int, lane: int) -> wire.Hello:
-        return wire.Hello(self.id, to, lane, self._encrypted, self.cluster, self._peers.get(self.id, self._listen))
+        address = self._peers.get(self.id, self._listen)
+        return wire.Hello(self.id, to, lane, self._encrypted, self.cluster, address, self._cluster_id)
+
+    def addresses(self, node: int, lane: int) -> list[str]:
+        """The addresses of a peer, in the order in which to try them."""
+        if lane == 0:
+            return [it for it in self.table.addresses(node, self._loop.time() - self._started_at) if parse(it)]
+        # Lane 1 opens only where lane 0 is open: the peer tells this node from a second process by that one.
+        main = self._link(node, 0)
+        return [main.reached_at] if main and main.reached_at else []
 
     def heard_at(self, node: int) -> float:
-        """When a peer was last heard, by the clock of the event loop."""
+        """When a peer last sent more than a keep-alive, by the clock of the event loop."""
         return self._heard.get(node, 0.0)
+
+    def _link(self, to: int, lane: int) -> Link | None:
+        if (to, lane) not in self._links and self._is_running and self._is_peer(to):
+            self._links[to, lane] = Link(self, to, lane)
+        return self._links.get((to, lane))
+
+    def _is_peer(self, node: int) -> bool:
+        """A node that is not a member may wait for an answer, so it is a peer until it disconnects."""
+        return node in self._members or (node, 0) in self._accepted or (node, 1) in self._accepted
+
+    def _presence(self, node: int) -> Presence:
+        return self._presences.setdefault(node, Presence(self._started_at))
+
+    def _store(self) -> None:
+        if self._file and self._version:
+            self._file.store(self.table)
 
     def _spawn(self, work: Any) -> asyncio.Task[Any]:
         task = self._loop.create_task(work)
@@ -122,20 +177,19 @@ class Tcp:
             self._handshakes.append(self._loop.create_task(self._serve(connection)))
 
     async def _serve(self, connection: socket.socket) -> None:
-        """Checks the hello of a peer, and leaves the connection to `_read`."""
+        """Makes the handshake of an incoming connection, and reports a refusal."""
         remote = "{}:{}".format(*(connection.getpeername() if connection.fileno() >= 0 else ("?", 0))[:2])
         try:
-            reader, writer, hello = await asyncio.wait_for(self._greet(connection), HANDSHAKE_TIMEOUT)
+            await asyncio.wait_for(self._greet(connection), HANDSHAKE_TIMEOUT)
         except (wire.ProtocolError, ssl.SSLError) as error:
             self.log.throttled(
                 logging.WARNING, f"a connection from {remote.rpartition(':')[0]} was refused: {tls.explain(error)}"
             )
         except (OSError, EOFError, asyncio.TimeoutError):
             pass  # the peer reconnects
-        else:
-            self._spawn(self._read(reader, writer, hello))
 
-    async def _greet(self, connection: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, wire.Hello]:
+    async def _greet(self, connection: socket.socket) -> None:
+        """Checks the hello of a peer, and leaves the connection to `_read`."""
         reader = asyncio.StreamReader(limit=1 << 20)
         protocol = asyncio.StreamReaderProtocol(reader)
         certificates = self.certificates
@@ -158,11 +212,58 @@ class Tcp:
             proven = certificates.peer(transport.get_extra_info("ssl_object")) if certificates else None
             hello = await wire.read_hello(reader, refuse)
             self._check(hello, proven, refuse)
-            writer.write(wire.encode_reply(0, self.id))
+            if hello.cluster_id != self._cluster_id and wire.NO_CLUSTER not in (hello.cluster_id, self._cluster_id):
+                await self._meet_other_cluster(reader, writer, hello)
+            if await self._admit(reader, hello) == "refuse":
+                refuse(
+                    wire.SECOND_PROCESS,
+                    f"it is a second process that calls itself node {hello.sender}, at {hello.address!r}, while that "
+                    "node is in use elsewhere. If it runs on a copy of a node's directory, stop it",
+                )
         except BaseException:
             transport.close()
             raise
-        return reader, writer, hello
+        writer.write(wire.encode_reply(0, self.id))
+        self._enter(writer, hello)
+        self._spawn(self._read(reader, writer, hello))
+
+    async def _meet_other_cluster(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, hello: wire.Hello
+    ) -> NoReturn:
+        """Refuses the caller. It does not become a peer, and gets no answers.
+
+        A node that has begun its cluster alone listens for a while first: it may have lost its disk, which the
+        component tells from the envelopes.
+        """
+        has_begun_alone = self._version == 1 and not self._members
+        writer.write(wire.encode_reply(0 if has_begun_alone else wire.ANOTHER_CLUSTER, self.id))
+        if has_begun_alone:
+            with contextlib.suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._deliver(reader, hello.sender, lambda _: None), HANDSHAKE_TIMEOUT / 2)
+        raise wire.ProtocolError(
+            f"node {hello.sender} at {hello.address!r} belongs to another cluster of the same name, "
+            f"{hello.cluster_id}, and this node to {self._cluster_id}. Compare the addresses"
+        )
+
+    async def _admit(self, reader: asyncio.StreamReader, hello: wire.Hello) -> Admission:
+        """Waits until it is known whether a caller is the node that it names, or a second process."""
+        sender, since = hello.sender, self._loop.time()
+
+        def decide(now: float) -> Admission:
+            caller = Caller(hello.address, self.table.is_other_address(sender, hello.address), since)
+            if hello.lane == 1 and not caller.has_other_address:
+                return "accept"  # a sender opens lane 1 only beside lane 0
+            return self._presence(sender).admit(caller, (sender, 0) in self._accepted, now)
+
+        admission = "wait" if hello.lane == 0 and (sender, 0) in self._accepted else decide(since)
+        while admission == "wait":
+            # This process may have been paused. So silence counts only up to a moment after which sockets were read.
+            now = self._loop.time()
+            await asyncio.sleep(ADMISSION_INTERVAL)
+            if reader.at_eof() or reader.exception():
+                raise EOFError  # the caller has given up
+            admission = decide(now)
+        return admission
 
     async def _first_byte(self, connection: socket.socket) -> int:
         readable = self._loop.create_future()
@@ -198,53 +299,53 @@ class Tcp:
         others = {id for id, _ in self._accepted if id not in self._members}
         return node in self._members or node in others or len(others) < MAX_NON_MEMBERS
 
+    def _enter(self, writer: asyncio.StreamWriter, hello: wire.Hello) -> None:
+        """Registers an accepted connection. It replaces an earlier one of the same peer and lane."""
+        key = hello.sender, hello.lane
+        if key in self._accepted:
+            self._accepted[key].transport.abort()
+        self._accepted[key] = writer
+        self._hear(hello, b"")
+        if hello.lane == 0:
+            self.table.set_announced(hello.sender, hello.address)
+            if key in self._links:
+                self._links[key].seen_at = hello.address
+            self.update()
+
+    def _hear(self, hello: wire.Hello, data: bytes) -> None:
+        if hello.lane == 0:
+            self._presence(hello.sender).heard_at = self._loop.time()
+        if len(data) != wire.FRAME_HEAD:  # a keep-alive does not show that this node's envelopes arrive
+            self._heard[hello.sender] = self._loop.time()
+
     async def _read(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, hello: wire.Hello) -> None:
         """Receives envelopes from a peer."""
         sender, key = hello.sender, (hello.sender, hello.lane)
-        # A new connection replaces an earlier one of the same peer.
-        replaced = self._accepted.pop(key, None)
-        if replaced:
-            replaced.transport.abort()
-        self._accepted[key] = writer
-        if parse(hello.address):
-            self._addresses.setdefault(sender, hello.address)
-        frames = wire.FrameReader()
         try:
-            self._heard[sender] = self._loop.time()
-            while data := await reader.read(1 << 20):
-                self._heard[sender] = self._loop.time()
-                for envelope in frames.feed(data):
-                    self._receive(sender, envelope)
+            await self._deliver(reader, sender, lambda data: self._hear(hello, data))
         except (OSError, wire.ProtocolError) as error:
             self.log.throttled(logging.INFO, f"the connection from node {sender} has ended: {error}")
         finally:
             writer.transport.abort()
             if self._accepted.get(key) is writer:
                 del self._accepted[key]
-            self._forget_non_member(sender)
+            self.update()
 
-    def _forget_non_member(self, node: int) -> None:
-        """Closes connections to a node that is not a member, once it has disconnected.
-
-        Until then, it may wait for an answer.
-        """
-        if node in self._members or any(id == node for id, _ in self._accepted):
-            return
-        for lane in (0, 1):
-            link = self._links.pop((node, lane), None)
-            if link:
-                link.close()
-        self._heard.pop(node, None)
-        if node not in self._peers:
-            self._addresses.pop(node, None)
+    async def _deliver(self, reader: asyncio.StreamReader, sender: int, hear: Callable[[bytes], None]) -> None:
+        frames = wire.FrameReader()
+        while data := await reader.read(1 << 20):
+            hear(data)
+            for envelope in frames.feed(data):
+                self._receive(sender, envelope)
 
     async def _supervise(self) -> None:
-        """Closes silent connections, and loads renewed certificates."""
+        """Closes silent connections, repeats a failed write of the addresses, and loads renewed certificates."""
         while True:
             await asyncio.sleep(1)
             for (sender, _), writer in list(self._accepted.items()):
-                if self._loop.time() - self.heard_at(sender) > IDLE_TIMEOUT:
+                if self._loop.time() - max(self.heard_at(sender), self._presence(sender).heard_at) > IDLE_TIMEOUT:
                     writer.transport.abort()
+            self._store()
             if self.certificates:
                 try:
                     if self.certificates.reload():

@@ -8,6 +8,8 @@ import zlib
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from .._component.contract import ClusterId
+
 VERSION = 4
 MAGIC = b"ukehi/p\n"
 PREAMBLE = MAGIC + struct.pack("<H", VERSION)
@@ -15,10 +17,17 @@ PREAMBLE = MAGIC + struct.pack("<H", VERSION)
 MAX_FRAME = 32 << 20
 """The largest payload of a frame in bytes."""
 
+FRAME_HEAD = 8
+"""The length of a frame's header, which is all that a keep-alive has."""
+
+NO_CLUSTER = ClusterId(0, 0)
+"""Stands for the id of a cluster until it is known."""
+
 TLS = 0x16
 """The first byte of a TLS handshake."""
 
 ANOTHER_CLUSTER, ANOTHER_NODE, NO_ROOM, RECEIVER_ENCRYPTED, SENDER_ENCRYPTED, PLAIN, ANOTHER_CERTIFICATE = range(2, 9)
+SECOND_PROCESS = 9
 """Codes of refusals."""
 
 REFUSALS = {
@@ -32,12 +41,22 @@ REFUSALS = {
     "keys, or all without",
     PLAIN: "it uses TLS, and this node does not. Start all nodes of a cluster with certificates (`tls`), or none",
     ANOTHER_CERTIFICATE: "the certificate is that of another node. Start each node with its own one",
+    SECOND_PROCESS: "this node is a second process: another one with its id is connected there. Stop the one that runs "
+    "on a copy of the node's directory",
 }
 """What each code means, and what to do."""
 
 
 class ProtocolError(Exception):
     """A peer refuses the connection, or sends what no node sends."""
+
+
+class RefusedError(ProtocolError):
+    """A peer refuses the connection with a code."""
+
+    def __init__(self, code: int) -> None:
+        super().__init__(f"it refuses: {REFUSALS.get(code, f'for a reason that this version does not know, {code}')}")
+        self.code = code
 
 
 class Hello(NamedTuple):
@@ -51,10 +70,12 @@ class Hello(NamedTuple):
     cluster: str
     address: str
     """The address at which the sender accepts connections."""
+    cluster_id: ClusterId = NO_CLUSTER
 
 
 def encode_hello(hello: Hello) -> bytes:
-    fields = struct.pack("<QQBB16s", hello.sender, hello.receiver, hello.lane, hello.encrypted, bytes(16))
+    fields = struct.pack("<QQBB", hello.sender, hello.receiver, hello.lane, hello.encrypted)
+    fields += struct.pack(">QQ", *hello.cluster_id)
     texts = (text.encode() for text in (hello.cluster, hello.address))
     return with_checksum(PREAMBLE + fields + b"".join(bytes([len(text)]) + text for text in texts))
 
@@ -85,7 +106,8 @@ async def read_hello(reader: asyncio.StreamReader, refuse: Callable[[int, str], 
         raise ProtocolError("a damaged hello")
     sender, receiver, lane, encrypted = struct.unpack_from("<QQBB", fixed)
     cluster, address = (text.decode(errors="replace") for text in (name[:-1], rest[:-4]))
-    return Hello(sender, receiver, int(lane == 1), encrypted == 1, cluster, address)
+    cluster_id = ClusterId(*struct.unpack_from(">QQ", fixed, 18))
+    return Hello(sender, receiver, int(lane == 1), encrypted == 1, cluster, address, cluster_id)
 
 
 async def read_reply(reader: asyncio.StreamReader, receiver: int) -> None:
@@ -101,9 +123,7 @@ async def read_reply(reader: asyncio.StreamReader, receiver: int) -> None:
         raise ProtocolError("a damaged reply")
     code, node = struct.unpack_from("<BQ", fixed)
     if code:
-        raise ProtocolError(
-            f"it refuses: {REFUSALS.get(code, f'for a reason that this version does not know, {code}')}"
-        )
+        raise RefusedError(code)
     if node != receiver:
         raise ProtocolError(f"node {node} answers in its place: correct the address")
 
@@ -119,14 +139,14 @@ class FrameReader:
         buffer = self._buffer
         buffer += data
         at = 0
-        while len(buffer) - at >= 8:
+        while len(buffer) - at >= FRAME_HEAD:
             length, checksum = struct.unpack_from("<II", buffer, at)
             if length > MAX_FRAME:
                 raise ProtocolError(f"a frame of {length} bytes: expected at most {MAX_FRAME}")
-            end = at + 8 + length
+            end = at + FRAME_HEAD + length
             if end > len(buffer):
                 break
-            payload = bytes(buffer[at + 8 : end])
+            payload = bytes(buffer[at + FRAME_HEAD : end])
             if zlib.crc32(payload, zlib.crc32(buffer[at : at + 4])) != checksum:
                 raise ProtocolError("a damaged frame")
             at = end

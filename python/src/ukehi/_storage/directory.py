@@ -2,6 +2,7 @@
 
 lock            locked while the node runs; contains the process id
 node.json       the node to which the directory belongs, and the id of its cluster
+addresses.json  where the other nodes are; the network writes it
 journal/        log and votes: see journal_format.py
 snapshots/      snapshots of the state
 """
