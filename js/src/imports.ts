@@ -11,7 +11,7 @@ import { RejectedError } from './errors.js';
 import { monotonicClock } from './monotonic-clock.js';
 import type { MemberInfo } from './network.js';
 import type { Events } from './node.js';
-import { plain } from './numbers.js';
+import { formatClusterId, plain } from './numbers.js';
 import type { Log, Options } from './options.js';
 import type { StallMonitor } from './stall-monitor.js';
 import type { ComponentStateMachine } from './state-machine.js';
@@ -84,10 +84,10 @@ export function imports(host: Host): ImportObject {
       send: (to, envelope) => options.network?.send(Number(to), envelope),
       sendBulk: (to, envelope) =>
         (options.network?.sendBulk ?? options.network?.send)?.call(options.network, Number(to), envelope),
-      members(_, cluster, members) {
+      members(version, cluster, members) {
         const known = members.map(plain);
         if (cluster.some((half) => half)) host.cluster(cluster);
-        options.network?.setMembers?.(known);
+        options.network?.setMembers?.(known, { version: Number(version), clusterId: formatClusterId(cluster) });
         host.members(known);
       },
     },

@@ -1,6 +1,7 @@
 import type { MemberStatus } from '../component/interfaces/amaters-cluster-network.js';
 
 import type { Plain } from './numbers.js';
+import type { AddressStore } from './storage.js';
 
 /** A member of the cluster, with its role and address. */
 export type MemberInfo = Plain<MemberStatus>;
@@ -17,6 +18,16 @@ export interface LocalNode {
   receive(sender: number, envelope: Uint8Array): void;
   /** Writes to the node's log. */
   log(level: 'debug' | 'info' | 'warn' | 'error', message: string): void;
+  /** Where the network can keep the addresses of peers, if the node's storage has such a place. */
+  addressStore?: AddressStore | undefined;
+}
+
+/** The configuration to which a list of members belongs. */
+export interface Configuration {
+  /** The index of its log entry. It is 0 for the initial members of a node without a log. */
+  version: number;
+  /** The id of the cluster, 32 hexadecimal digits. Zeros until it is known. */
+  clusterId: string;
 }
 
 /** @deprecated Use {@link LocalNode}. */
@@ -36,7 +47,7 @@ export interface Network {
   /** Like `send`, for bulk data such as snapshots, which must not delay other envelopes. */
   sendBulk?(to: number, envelope: Uint8Array): void;
   /** Called with the current members whenever they change. */
-  setMembers?(members: MemberInfo[]): void;
+  setMembers?(members: MemberInfo[], configuration?: Configuration): void;
   /** Called when the node has stopped. */
   close?(): Promise<void> | void;
 }

@@ -292,6 +292,7 @@ export class RaftNode {
           this.#scheduleTick();
         },
         log: this.#log,
+        addressStore: storage.addressStore,
       }),
       this.#log,
     );

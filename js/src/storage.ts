@@ -49,6 +49,8 @@ export interface Storage {
   readonly belongsTo?: string | undefined;
   /** Stores {@link belongsTo} outside the journal. */
   remember?(cluster: string): Promise<void> | void;
+  /** A place for the addresses of peers. Without it, a restart forgets those that the node has learned. */
+  readonly addressStore?: AddressStore | undefined;
   /**
    * Called once, after `open`. The storage calls `report` whenever its disk has become full, or has
    * space again: meanwhile, the node refuses writes. It must report a full disk while there is
@@ -57,6 +59,14 @@ export interface Storage {
   watchSpace?(report: (isFull: boolean) => void): void;
   /** Called when the node has stopped. */
   close?(): Promise<void> | void;
+}
+
+/** Keeps one text of the network from one start to the next. Its failures do not end the node. */
+export interface AddressStore {
+  /** Returns the text that was written last, if there is one. */
+  read(): Promise<string | undefined>;
+  /** Replaces the text atomically, after all earlier calls. */
+  write(text: string): Promise<void>;
 }
 
 /**

@@ -86,6 +86,24 @@ test('an invalid address of a peer is ignored', async (t) => {
   socket.destroy();
 });
 
+test('a half-open connection keeps nobody out', async (t) => {
+  const peers = await addresses(2);
+  const network = tcp({ peers });
+  await network.attach({ id: 2, cluster: 'dev', encrypted: false, log() {}, receive() {} });
+  t.after(() => network.close());
+  const [host, port] = peers[2].split(':');
+  const call = async () => {
+    const socket = connect(Number(port), host);
+    const answer = received(socket);
+    socket.write(golden.hello);
+    await until('the hello is accepted', () => answer().equals(golden.accepted));
+    return socket;
+  };
+  const older = await call();
+  await call();
+  await until('the older connection is closed', () => older.destroyed);
+});
+
 test('a node reports an unexpected answer of a peer', async (t) => {
   const { 1: own, 2: other } = await addresses(1, 2);
   const [host, port] = other.split(':');
@@ -117,17 +135,15 @@ test('a node sends its hello, then frames', async (t) => {
   const network = tcp({ listen: own, peers: { 2: other } });
   await network.attach({ id: 1, cluster: 'dev', encrypted: false, log() {}, receive() {} });
   t.after(() => network.close());
-  network.send(2, new Uint8Array()); // the first envelope opens the connection
   const [socket] = await once(server, 'connection');
   const sent = received(socket);
   await until('a hello', () => sent().length >= golden.hello.length);
   const hello = sent();
   assert.deepEqual(hello.subarray(0, 44), golden.hello.subarray(0, 44), 'up to the cluster and its name');
   socket.write(golden['accepted-with-admin']);
-  await until('a frame', () => {
-    network.send(2, Buffer.from('abc'));
-    return sent().length > hello.length;
-  });
-  assert.deepEqual(sent().subarray(hello.length, hello.length + golden['frame-abc'].length), golden['frame-abc']);
+  await until('keep-alives', () => sent().length >= hello.length + 16);
+  assert.equal(sent().readUInt32LE(hello.length), 0);
+  network.send(2, Buffer.from('abc'));
+  await until('a frame', () => sent().includes(golden['frame-abc']));
   socket.destroy();
 });

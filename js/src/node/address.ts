@@ -5,7 +5,7 @@ import { describe } from '../validate.js';
 
 /** Splits `host:port`. Returns `undefined` for anything else. */
 export function parse(address: string): { host: string; port: number } | undefined {
-  const [, host, port] = /^\[?([^\]]+)\]?:(\d{1,5})$/.exec(address) ?? [];
+  const [, host, port] = /^\[?([^\]\p{Cc}]+)\]?:(\d{1,5})$/u.exec(address) ?? [];
   return host && Number(port) < 65536 ? { host, port: Number(port) } : undefined;
 }
 

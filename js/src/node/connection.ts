@@ -4,10 +4,13 @@ import type { LocalNode } from '../network.js';
 import { parse } from './address.js';
 import { type Certificates, explain } from './certificates.js';
 import { parseStream } from './stream-parser.js';
-import { frame, type Lane, readReply } from './wire.js';
+import { frame, type Lane, REFUSED, readReply } from './wire.js';
 
-/** The interval of keep-alive frames on an idle connection, in milliseconds. */
-const KEEP_ALIVE = 10_000;
+/**
+ * The interval of keep-alive frames in each lane, in milliseconds. By those of lane 0, the peer tells
+ * this node from a second process.
+ */
+const KEEP_ALIVE = [500, 10_000] as const;
 /** The timeout of a handshake, and the delay before a reconnect, in milliseconds. */
 const HANDSHAKE_TIMEOUT = 5_000;
 const RECONNECT_DELAY = 100;
@@ -36,8 +39,28 @@ const MAX_BUFFERED = 64 << 20;
  */
 const UNREACHABLE_WARNING = 10_000;
 
-/** A connection to a peer. It reconnects automatically. */
+/** What a connection needs from its network. */
+export interface Route {
+  /** The addresses of the peer, in the order in which to try them. */
+  addresses(): string[];
+  hello(): Buffer;
+  /** When the peer last sent more than a keep-alive, by `performance.now()`. */
+  heardAt(): number;
+  /** Called when the peer has accepted a connection. */
+  accepted(address: string): void;
+  /** Called when the peer has refused this node as a second process. */
+  refused(address: string): void;
+}
+
+/** A connection to a peer. It tries the peer's addresses in turn, and reconnects automatically. */
 export class Connection {
+  /** The address of the open connection. */
+  reachedAt: string | undefined;
+  /** An address at which the peer was just seen. The next attempt goes there. */
+  seenAt: string | undefined;
+  /** The address of the latest attempts, and the first one of the route. */
+  #dialled = '';
+  #preferred: string | undefined;
   /** The open connection. */
   #socket: Socket | undefined;
   /** Connections that are not open yet. */
@@ -50,17 +73,15 @@ export class Connection {
   #unanswered = 0;
   #maxSilence: number;
 
-  /** `heardAt` returns the time of the last sign of life of the peer, of `performance.now()`. */
   constructor(
-    readonly address: string,
     readonly to: number,
     readonly lane: Lane,
-    readonly hello: Buffer,
+    readonly route: Route,
     readonly certificates: Certificates | undefined,
     readonly log: LocalNode['log'],
-    readonly heardAt: () => number,
   ) {
     this.#maxSilence = MAX_SILENCE[lane];
+    [this.#preferred] = route.addresses();
     this.#dial();
   }
 
@@ -77,16 +98,32 @@ export class Connection {
     socket.write(envelope);
   }
 
+  /** Moves to the first address of the route, if that has changed. */
+  followRoute(): void {
+    const [preferred] = this.route.addresses();
+    if (!preferred || preferred === this.#preferred) return;
+    this.#preferred = preferred;
+    if (preferred === (this.reachedAt ?? this.#dialled)) return;
+    this.seenAt = preferred;
+    this.#disconnect();
+    this.#dial();
+  }
+
   close(): void {
     this.#isClosed = true;
-    clearInterval(this.#redial);
-    this.#socket?.destroy();
-    for (const socket of this.#attempts) socket.destroy();
+    this.#disconnect();
+    this.#keepOnly(undefined);
+  }
+
+  #disconnect(): void {
+    if (!this.#socket) return;
+    this.#socket.destroy();
+    [this.#socket, this.reachedAt, this.#disconnectedAt] = [undefined, undefined, Date.now()];
   }
 
   #replaceIfSilent(): void {
     const now = performance.now();
-    if (this.heardAt() > this.#waitsSince) {
+    if (this.route.heardAt() > this.#waitsSince) {
       [this.#waitsSince, this.#unanswered, this.#maxSilence] = [now, 0, MAX_SILENCE[this.lane]];
     } else if (++this.#unanswered > MAX_UNANSWERED && now - this.#waitsSince > this.#maxSilence) {
       if (!this.#attempts.size) this.#dial();
@@ -94,57 +131,65 @@ export class Connection {
   }
 
   /**
-   * Connects. While there is no answer, a second attempt is repeated, so that a restored link is
-   * noticed soon. The first one continues, in case the round trip is long.
+   * Connects to the next address. While there is no answer, a second attempt is repeated, so that a
+   * restored link is noticed soon. The first one continues, in case the round trip is long.
    */
   #dial(): void {
     if (this.#isClosed) return;
-    this.#attempt();
+    this.#keepOnly(undefined);
+    const addresses = this.route.addresses();
+    const address =
+      addresses.find((it) => it === this.seenAt) ?? addresses[addresses.indexOf(this.#dialled) + 1] ?? addresses[0];
+    [this.#dialled, this.seenAt] = [address ?? '', undefined];
+    if (!address) return void this.#dialSoon();
+    this.#attempt(address);
     let second: Socket | undefined;
-    clearInterval(this.#redial);
     this.#redial = setInterval(() => {
+      if (this.seenAt && this.seenAt !== address) return this.#dial();
       if (second && this.#attempts.delete(second)) second.destroy();
-      second = this.#attempt();
+      second = this.#attempt(address);
     }, REDIAL_INTERVAL);
   }
 
-  #attempt(): Socket {
-    const address = parse(this.address)!;
+  #dialSoon(): void {
+    clearInterval(this.#redial);
+    this.#redial = setTimeout(() => this.#socket || this.#dial(), RECONNECT_DELAY);
+  }
+
+  #attempt(address: string): Socket {
     const { to, certificates } = this;
-    const sendHello = () => void socket.write(this.hello);
+    const introduce = () => this.#introduce(socket);
     const socket: Socket = certificates
-      ? certificates.dial(address, to, sendHello)
-      : connect({ ...address, noDelay: true });
+      ? certificates.dial(parse(address)!, to, introduce)
+      : connect({ ...parse(address)!, noDelay: true }, introduce);
     this.#attempts.add(socket);
-    if (!certificates) sendHello();
     const timeout = setTimeout(
       () => socket.destroy(new Error(`no answer within ${HANDSHAKE_TIMEOUT / 1000} s`)),
       HANDSHAKE_TIMEOUT,
     );
-    const keepAlive = setInterval(() => this.#socket === socket && socket.write(frame(new Uint8Array())), KEEP_ALIVE);
-    socket.once('connect', () => {
-      if (!this.#attempts.has(socket)) return;
-      clearInterval(this.#redial);
-      this.#keepOnly(socket);
+    const keepAlive = setInterval(
+      () => this.#socket === socket && socket.write(frame(new Uint8Array())),
+      KEEP_ALIVE[this.lane],
+    );
+    socket.once('connect', () => this.#attempts.has(socket) && this.#keepOnly(socket));
+    socket.on('error', (error: Error & { refusal?: number }) => {
+      if (error.refusal === REFUSED.secondProcess) this.route.refused(address);
+      this.#logError(address, error);
     });
-    socket.on('error', (error) => this.#logError(error));
     socket.on('close', () => {
       clearTimeout(timeout);
       clearInterval(keepAlive);
-      const wasOpen = this.#socket === socket;
-      if (wasOpen) [this.#socket, this.#disconnectedAt] = [undefined, Date.now()];
+      if (this.#socket === socket) this.#disconnect();
       // Attempts that another one has replaced are no longer in the set.
-      if (!this.#attempts.delete(socket) && !wasOpen) return;
-      if (this.#attempts.size) return;
-      clearInterval(this.#redial);
-      setTimeout(() => this.#attempts.size || this.#socket || this.#dial(), RECONNECT_DELAY);
+      else if (!this.#attempts.delete(socket)) return;
+      if (!this.#attempts.size) this.#dialSoon();
     });
     parseStream(
       socket,
       function* (this: Connection) {
         yield* readReply(to);
         clearTimeout(timeout);
-        this.#open(socket);
+        this.#open(socket, address);
         yield 1; // the peer must not send anything after its reply
         throw new Error('unexpected data after the reply');
       }.call(this),
@@ -152,21 +197,31 @@ export class Connection {
     return socket;
   }
 
-  #open(socket: Socket): void {
-    clearInterval(this.#redial);
+  /** Sends the hello. An earlier connection ends first, or the peer would take this one for a second process. */
+  #introduce(socket: Socket): void {
+    if (!this.#attempts.has(socket)) return;
     this.#keepOnly(socket);
-    this.#attempts.delete(socket);
-    const replaced = this.#socket;
-    this.#socket = socket;
-    replaced?.destroy();
     // If the peer stays silent on the new connection, the link is not the reason. So the next
     // replacement waits longer.
-    if (replaced) this.#maxSilence *= 2;
-    [this.#waitsSince, this.#unanswered] = [performance.now(), 0];
+    if (this.#socket) this.#maxSilence *= 2;
+    this.#disconnect();
+    try {
+      socket.write(this.route.hello());
+    } catch (error) {
+      socket.destroy(error as Error); // a name or an id does not fit into the hello
+    }
   }
 
-  /** Gives up all attempts but this one. */
-  #keepOnly(socket: Socket): void {
+  #open(socket: Socket, address: string): void {
+    if (!this.#attempts.delete(socket)) return;
+    [this.#socket, this.reachedAt, this.seenAt] = [socket, address, address];
+    [this.#waitsSince, this.#unanswered] = [performance.now(), 0];
+    this.route.accepted(address);
+  }
+
+  /** Gives up all attempts but this one, and makes no further ones. */
+  #keepOnly(socket: Socket | undefined): void {
+    clearInterval(this.#redial);
     for (const other of this.#attempts) {
       if (other === socket) continue;
       this.#attempts.delete(other);
@@ -174,13 +229,10 @@ export class Connection {
     }
   }
 
-  #logError(error: NodeJS.ErrnoException): void {
+  #logError(address: string, error: NodeJS.ErrnoException): void {
     const isUnreachable = !!error.syscall;
     const isEarly = isUnreachable && Date.now() - this.#disconnectedAt < UNREACHABLE_WARNING;
     const advice = isUnreachable ? '. Is it running, and is its address right?' : '';
-    this.log(
-      isEarly ? 'info' : 'warn',
-      `can't connect to node ${this.to} at ${this.address}: ${explain(error)}${advice}`,
-    );
+    this.log(isEarly ? 'info' : 'warn', `can't connect to node ${this.to} at ${address}: ${explain(error)}${advice}`);
   }
 }

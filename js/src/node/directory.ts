@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 
-import { expectOwner, type Operation, type Owner, type Storage } from '../storage.js';
+import { type AddressStore, expectOwner, type Operation, type Owner, type Storage } from '../storage.js';
 import { makeDirectory, writeAtomically } from './files.js';
 import { Journal } from './journal.js';
 import { lock } from './lock.js';
@@ -45,6 +45,7 @@ class Directory implements Storage {
   readonly #unlock: () => Promise<void>;
   readonly #journal: Journal;
   readonly snapshots: SnapshotFiles;
+  readonly addressStore: AddressFile;
   belongsTo: string | undefined;
   #owner: Owner | undefined;
   /**
@@ -58,6 +59,7 @@ class Directory implements Storage {
     this.#unlock = unlock;
     this.#journal = new Journal(join(path, 'journal'));
     this.snapshots = new SnapshotFiles(join(path, 'snapshots'));
+    this.addressStore = new AddressFile(join(path, 'addresses.json'));
   }
 
   async open(owner: Owner): Promise<Iterable<Operation[]>> {
@@ -85,6 +87,7 @@ class Directory implements Storage {
     await this.#ownerWritten?.catch(() => {}); // `submit` has reported the error
     await this.#journal.close();
     await this.snapshots.close();
+    await this.addressStore.written;
     await this.#unlock();
   }
 
@@ -114,6 +117,23 @@ class Directory implements Storage {
     expectOwner(this.#path, found, owner);
     this.belongsTo = found.belongsTo;
     this.#ownerWritten = Promise.resolve();
+  }
+}
+
+class AddressFile implements AddressStore {
+  /** Resolves when all writes have ended, whether they failed or not. */
+  written: Promise<void> = Promise.resolve();
+
+  constructor(readonly path: string) {}
+
+  read(): Promise<string | undefined> {
+    return readFile(this.path, 'utf8').catch((error) => (error.code === 'ENOENT' ? undefined : Promise.reject(error)));
+  }
+
+  write(text: string): Promise<void> {
+    const writing = this.written.then(() => writeAtomically(this.path, text));
+    this.written = writing.catch(() => {});
+    return writing;
   }
 }
 

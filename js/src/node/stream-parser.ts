@@ -32,7 +32,7 @@ export function parseStream(socket: Socket, reader: Generator<number, unknown, B
  * Closes a connection after the peer has received the last message. With unread data, an immediate
  * close would reset the connection, and the message could be lost.
  */
-function closeGracefully(socket: Socket, reason: Error): void {
+export function closeGracefully(socket: Socket, reason?: Error): void {
   const end = () => socket.destroy(reason);
   socket.removeAllListeners('data').resume();
   socket.once('end', end).end();

@@ -1,4 +1,4 @@
-// The peer protocol, version 4. `host/src/transport/mod.rs` specifies its grammar. Tests on both
+// The peer protocol, version 4. `host/src/transport/protocol.md` specifies it. Tests on both
 // sides compare with the golden bytes in `test/wire.txt`.
 
 import { crc32 } from 'node:zlib';
@@ -20,6 +20,8 @@ export interface Hello {
   encrypted: boolean;
   /** The name of the cluster. */
   cluster: string;
+  /** The id of the cluster, 32 hexadecimal digits. Zeros if the sender does not know it yet. */
+  clusterId: string;
   /** The address at which the sender accepts connections. */
   address: string;
 }
@@ -35,18 +37,24 @@ const REFUSALS = [
   'it does not encrypt its log, and this node does. Start all nodes of a cluster with the same keys, or all without',
   'it uses TLS, and this node does not. Start all nodes of a cluster with certificates (`tls`), or none',
   'the certificate is that of another node. Start each node with the one that was made for its id',
+  "this node is a second process: another one with its id is connected there. Stop the one that runs on a copy of the node's directory",
 ];
 /** Codes of refusals that other modules decide. */
-export const REFUSED = { noRoom: 4, plain: 7, certificate: 8 };
+export const REFUSED = { anotherCluster: 2, noRoom: 4, plain: 7, certificate: 8, secondProcess: 9 };
+/** Stands for the id of a cluster until it is known. */
+export const NO_CLUSTER = '0'.repeat(32);
+/** The length of a frame's header, which is all that a keep-alive has. */
+export const FRAME_HEAD = 8;
 /** The content type of a TLS handshake record. */
 const TLS = 0x16;
 
-export function hello({ sender, receiver, lane, encrypted, cluster, address }: Hello): Buffer {
-  const fixed = Buffer.alloc(34); // the cluster id at the end is zero: this host does not know it
+export function hello({ sender, receiver, lane, encrypted, cluster, clusterId, address }: Hello): Buffer {
+  const fixed = Buffer.alloc(34);
   fixed.writeBigUInt64LE(BigInt(sender), 0);
   fixed.writeBigUInt64LE(BigInt(receiver), 8);
   fixed.writeUInt8(lane, 16);
   fixed.writeUInt8(encrypted ? 1 : 0, 17);
+  fixed.write(clusterId, 18, 'hex');
   return withChecksum([preamble(), fixed, encodeString(cluster), encodeString(address)]);
 }
 
@@ -60,13 +68,13 @@ export function reply(code: number, node: number): Buffer {
 
 /** The header of a frame. The payload follows. */
 export function frame(payload: Uint8Array): Buffer {
-  const head = Buffer.alloc(8);
+  const head = Buffer.alloc(FRAME_HEAD);
   head.writeUInt32LE(payload.length, 0);
   head.writeUInt32LE(crc32(payload, crc32(head.subarray(0, 4))), 4);
   return head;
 }
 
-/** Parses the answer to a {@link hello}. Throws if the peer refuses the connection. */
+/** Parses the answer to a {@link hello}. If the peer refuses, the error has the code as `refusal`. */
 export function* readReply(receiver: number): Generator<number, void, Buffer> {
   const start = yield 10;
   if (!start.subarray(0, 8).equals(MAGIC)) throw new Error('the answer is not from a node');
@@ -76,7 +84,10 @@ export function* readReply(receiver: number): Generator<number, void, Buffer> {
   const code = fixed[0]!;
   const checksum = crc32(admin.subarray(0, -4), crc32(fixed, crc32(start)));
   if (checksum !== admin.readUInt32LE(admin.length - 4)) throw new Error('a damaged reply');
-  if (code) throw new Error(`it refuses: ${REFUSALS[code] ?? `for a reason that this version does not know, ${code}`}`);
+  if (code) {
+    const why = REFUSALS[code] ?? `for a reason that this version does not know, ${code}`;
+    throw Object.assign(new Error(`it refuses: ${why}`), { refusal: code });
+  }
   const node = Number(fixed.readBigUInt64LE(1));
   if (node !== receiver) throw new Error(`node ${node} answers in its place: correct the address`);
 }
@@ -90,7 +101,7 @@ export interface HelloChecks {
   admits(sender: number): number;
 }
 
-/** Parses a hello, and answers it. Throws if the connection is refused. */
+/** Parses a hello. If that is a reason to refuse the connection, it answers and throws. */
 export function* readHello(own: HelloChecks, answer: (reply: Buffer) => void): Generator<number, Hello, Buffer> {
   const refuse = (code: number, why: string): never => {
     answer(reply(code, own.id));
@@ -112,11 +123,12 @@ export function* readHello(own: HelloChecks, answer: (reply: Buffer) => void): G
     lane: fixed[16] === 1 ? 1 : 0,
     encrypted: fixed[17] === 1,
     cluster: name.subarray(0, -1).toString(),
+    clusterId: fixed.toString('hex', 18, 34),
     address: address.subarray(0, -4).toString(),
   };
   if (received.cluster !== own.cluster) {
     refuse(
-      2,
+      REFUSED.anotherCluster,
       `it belongs to cluster ${JSON.stringify(received.cluster)}, and this node to ${JSON.stringify(own.cluster)}`,
     );
   }
@@ -134,14 +146,13 @@ export function* readHello(own: HelloChecks, answer: (reply: Buffer) => void): G
       `node ${received.sender} ${received.encrypted ? 'encrypts' : 'does not encrypt'} its log, but this node ${own.encrypted ? 'does' : 'does not'}`,
     );
   }
-  answer(reply(0, own.id));
   return received;
 }
 
 /** Parses frames until the connection ends. Empty frames are keep-alives. */
 export function* readFrames(take: (payload: Buffer) => void): Generator<number, never, Buffer> {
   for (;;) {
-    const head = yield 8;
+    const head = yield FRAME_HEAD;
     const length = head.readUInt32LE(0);
     if (length > MAX_FRAME) throw new Error(`a frame of ${length} bytes: expected at most ${MAX_FRAME}`);
     const payload = length ? yield length : Buffer.alloc(0);

@@ -1,0 +1,99 @@
+// The rules for addresses and second processes, without sockets.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { AddressTable } from './node_modules/ukehi/dist/node/address-table.js';
+import { Presence } from './node_modules/ukehi/dist/node/admission.js';
+
+const LATER = 60_000;
+const at = (address) => new Map([[2, address]]);
+
+/** The table of a directory that has none, after the log was read. */
+function withoutHistory(configured, logged) {
+  const table = new AddressTable(at(configured), 'unknown');
+  table.setLogged(at(logged));
+  return table;
+}
+
+/** The table of a node whose peer has always been at "old". */
+function running() {
+  const table = withoutHistory('old', 'old');
+  table.setAnnounced(2, 'old');
+  return table;
+}
+
+function restarted(earlier, configured, logged) {
+  const table = AddressTable.restore(earlier.toStore(), at(configured));
+  table.setLogged(at(logged));
+  return table;
+}
+
+test('changed peers replace all other addresses, also at the next start', () => {
+  const copy = restarted(running(), 'copy', 'old');
+  assert.deepEqual(copy.addresses(2, LATER), ['copy']);
+  assert.deepEqual(restarted(copy, 'copy', 'old').addresses(2, LATER), ['copy']);
+  assert.match(`${copy.disagreements()}`, /^info,node 2 is dialled at copy/);
+});
+
+test('a changed log comes before old peers', () => {
+  const table = restarted(running(), 'moved', 'old');
+  table.setAnnounced(2, 'announced');
+  table.setLogged(at('recorded'));
+  assert.deepEqual(restarted(table, 'moved', 'recorded').addresses(2, LATER), ['recorded', 'announced', 'moved']);
+  assert.deepEqual(table.disagreements(), []);
+});
+
+test('a move is remembered after a restart', () => {
+  const table = running();
+  assert(table.isOtherAddress(2, 'moved'));
+  table.setAnnounced(2, 'moved');
+  assert.deepEqual(restarted(table, 'old', 'old').addresses(2, 0), ['moved', 'old']);
+});
+
+test('without a stored table, the log is a last resort', () => {
+  for (const [outcome, address] of Object.entries({ answeredAt: 'peers', refusedAt: 'log' })) {
+    const table = withoutHistory('peers', 'log');
+    assert.match(`${table.disagreements()}`, /^warn,.*it is not known which is newer/);
+    assert.deepEqual(table.addresses(2, 0), ['peers']);
+    assert.deepEqual(table.addresses(2, LATER), ['peers', 'log']);
+    table[outcome](2, address);
+    assert.deepEqual(table.addresses(2, LATER), ['peers']);
+    assert.deepEqual(restarted(table, 'peers', 'log').addresses(2, LATER), ['peers', 'log']);
+  }
+});
+
+test('nodes that are not members are not stored, and are forgotten', () => {
+  const table = running();
+  table.setAnnounced(9, 'stranger');
+  assert.equal(table.toStore(), running().toStore());
+  table.forgetOthers((id) => id === 9);
+  assert.deepEqual(table.addresses(9, LATER), ['stranger']);
+  table.forgetOthers(() => false);
+  assert.deepEqual(table.addresses(9, LATER), []);
+  assert.deepEqual(table.addresses(2, LATER), ['old']);
+});
+
+test('a damaged table is refused', () => {
+  const stored = running().toStore();
+  for (const text of ['', 'null', '{"2":null}', stored.replace('"old"', '1'), stored.replace('unknown', 'other')])
+    assert.throws(() => AddressTable.restore(text, at('old')), text);
+});
+
+test('a caller is accepted only while the member does not answer', () => {
+  for (const [what, isConnected, silentFor, address, waited, expected] of [
+    ['a restart', false, 0, 'same', 0, 'accept'],
+    ['a half-open connection', true, 1400, 'same', 1000, 'wait'],
+    ['a half-open connection, later', true, 1500, 'same', 1100, 'accept'],
+    ['bytes that were in flight', true, 100, 'same', 500, 'wait'],
+    ['a copy with the same peers', true, 100, 'same', 600, 'refuse'],
+    ['a copy with its own peers', true, 0, 'other', 500, 'refuse'],
+    ['a copy that calls before the member', false, 100, 'other', 100, 'wait'],
+    ['a move', false, 1500, 'other', 0, 'accept'],
+    ['a copy while the member restarts', false, 9000, 'refused', 0, 'refuse'],
+    ['a copy of a member that has gone', false, 10_000, 'refused', 0, 'accept'],
+  ]) {
+    const member = new Presence(0);
+    assert.equal(member.admit({ address: 'refused', hasOtherAddress: true, since: -500 }, true, 0), 'refuse');
+    const caller = { address, hasOtherAddress: address !== 'same', since: silentFor - waited };
+    assert.equal(member.admit(caller, isConnected, silentFor), expected, what);
+  }
+});
