@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { SharedKeyValue } from 'ukehi/shared';
 import { afterTest, directory, PATIENT, until } from './helpers.mjs';
+import { bundled } from './node_modules/ukehi/dist/load.js';
 
 const openMap = async (t, path) => {
   const map = await SharedKeyValue.open(path, () => ({ id: 1, settings: PATIENT, log() {} }));
@@ -195,4 +196,16 @@ test('a process that is killed loses no write of the others', { timeout: 300_000
   assert(acknowledged > 200);
   // A killed process may have had one command without an answer; the others have repeated theirs.
   assert(stored >= acknowledged && stored <= acknowledged + 30, `${acknowledged} acknowledged, ${stored} stored`);
+});
+
+test('a node that the component has stopped for good is reported', async (t) => {
+  const component = {
+    async instantiate(imports) {
+      const instance = await (await bundled.load()).instantiate(imports);
+      const tick = () => imports['amaters:cluster/events@0.2.0'].diverged('this node has begun a second cluster');
+      return { ...instance, node: { ...instance.node, tick } };
+    },
+  };
+  const opening = SharedKeyValue.open(directory(t), () => ({ id: 1, component, log() {} }));
+  await assert.rejects(opening, /the node has ended: this node has begun a second cluster/);
 });

@@ -89,6 +89,16 @@ export class SharedKeyValue extends MapCommands {
 
 const ownerOf = ({ id, cluster = 'ukehi' }: Owner | ReturnType<CreateOptions>): Owner => ({ id, cluster });
 
+/** Throws if a node has ended at its start. One that has stopped for good does that each time. */
+async function expectRunning(node: RaftNode): Promise<void> {
+  try {
+    node.status();
+  } catch (error) {
+    await node.ended;
+    throw new Error((error as Error).message, { cause: error }); // after an EndedError, requests would be repeated
+  }
+}
+
 /** Access that survives the end of the process with the node. */
 class SharedAccess implements MapAccess {
   /** The node, if it runs in this process. */
@@ -251,6 +261,7 @@ class SharedAccess implements MapAccess {
       await storage.close?.(); // the next attempt opens it again
       throw error;
     });
+    await expectRunning(node);
     const server = await serve(socket, ownerOf(options), access).catch(async (error) => {
       await node.stop();
       throw error;
