@@ -61,6 +61,23 @@ test('without a stored table, the log is a last resort', () => {
   }
 });
 
+test('a copy stops dialling a member that its peers do not name', () => {
+  for (const [configured, expected] of Object.entries({ copy: [], old: ['learner'] })) {
+    const table = restarted(running(), configured, 'old');
+    table.setLogged(at('old').set(9, 'learner'));
+    table.refusedAt(9, 'learner');
+    assert.deepEqual(table.addresses(9, LATER), expected);
+  }
+});
+
+test('a node that joins answers members where they are', () => {
+  const [before, after] = [1, 2].map(() => new AddressTable(new Map(), 'unknown'));
+  before.setAnnounced(2, 'moved');
+  for (const table of [before, after]) table.setLogged(at('old'));
+  after.setAnnounced(2, 'moved');
+  for (const table of [before, after]) assert.deepEqual(table.addresses(2, LATER), ['moved', 'old']);
+});
+
 test('nodes that are not members are not stored, and are forgotten', () => {
   const table = running();
   table.setAnnounced(9, 'stranger');
@@ -78,6 +95,13 @@ test('a damaged table is refused', () => {
     assert.throws(() => AddressTable.restore(text, at('old')), text);
 });
 
+test('an idle member of a released version is not displaced', () => {
+  for (const [now, expected] of Object.entries({ 0: 'refuse', 10000: 'wait', 11000: 'accept' })) {
+    const caller = { address: 'other', hasOtherAddress: true, since: now - 4000 };
+    assert.equal(new Presence(0).admit(caller, true, Number(now)), expected);
+  }
+});
+
 test('a caller is accepted only while the member does not answer', () => {
   for (const [what, isConnected, silentFor, address, waited, expected] of [
     ['a restart', false, 0, 'same', 0, 'accept'],
@@ -87,11 +111,14 @@ test('a caller is accepted only while the member does not answer', () => {
     ['a copy with the same peers', true, 100, 'same', 600, 'refuse'],
     ['a copy with its own peers', true, 0, 'other', 500, 'refuse'],
     ['a copy that calls before the member', false, 100, 'other', 100, 'wait'],
-    ['a move', false, 1500, 'other', 0, 'accept'],
+    ['a copy after an outage of this node', false, 60_000, 'refused', 1400, 'wait'],
+    ['a move', false, 1500, 'other', 1500, 'accept'],
+    ['a move that left a half-open connection', true, 1500, 'other', 1500, 'accept'],
     ['a copy while the member restarts', false, 9000, 'refused', 0, 'refuse'],
-    ['a copy of a member that has gone', false, 10_000, 'refused', 0, 'accept'],
+    ['a copy of a member that has gone', false, 10_000, 'refused', 1500, 'accept'],
   ]) {
     const member = new Presence(0);
+    member.hear(0, true);
     assert.equal(member.admit({ address: 'refused', hasOtherAddress: true, since: -500 }, true, 0), 'refuse');
     const caller = { address, hasOtherAddress: address !== 'same', since: silentFor - waited };
     assert.equal(member.admit(caller, isConnected, silentFor), expected, what);

@@ -44,7 +44,7 @@ const bytes = (name) => Buffer.from(new RegExp(`^${name} (\\w+)$`, 'm').exec(gol
 
 test('a node accepts only peers of its cluster, with the id in their certificate', { skip }, async (t) => {
   const path = certificates(t);
-  const peers = await addresses(1, 2);
+  const peers = await addresses(2); // node 1 is no member, so the address in its hello is not dialled
   const { lines, envelopes } = await second(t, peers, files(path, 'dev/node-2'));
   const [host, port] = peers[2].split(':');
   for (const [name, why] of [

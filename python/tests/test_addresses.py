@@ -65,6 +65,21 @@ class Table(unittest.TestCase):
             self.assertEqual(table.addresses(2, LATER), ["peers"])
             self.assertEqual(restarted(table, "peers", "log").addresses(2, LATER), ["peers", "log"])
 
+    def test_a_copy_stops_dialling_a_member_that_its_peers_do_not_name(self) -> None:
+        for configured, expected in (("copy", []), ("old", ["learner"])):
+            table = restarted(running(), configured, "old")
+            table.set_logged({2: "old", 9: "learner"})
+            table.refused_at(9, "learner")
+            self.assertEqual(table.addresses(9, LATER), expected)
+
+    def test_a_node_that_joins_answers_members_where_they_are(self) -> None:
+        before, after = AddressTable({}, "unknown"), AddressTable({}, "unknown")
+        before.set_announced(2, "moved")
+        before.set_logged({2: "old"})
+        after.set_logged({2: "old"})
+        after.set_announced(2, "moved")
+        self.assertEqual([table.addresses(2, LATER) for table in (before, after)], [["moved", "old"]] * 2)
+
     def test_nodes_that_are_not_members_are_not_stored_and_are_forgotten(self) -> None:
         table = running()
         table.set_announced(9, "stranger")
@@ -82,6 +97,10 @@ class Table(unittest.TestCase):
 
 
 class Admission(unittest.TestCase):
+    def test_an_idle_member_of_a_released_version_is_not_displaced(self) -> None:
+        for now, expected in ((0, "refuse"), (10, "wait"), (11, "accept")):
+            self.assertEqual(Presence(0).admit(Caller("other", True, now - 4), True, now), expected)
+
     def test_a_caller_is_accepted_only_while_the_member_does_not_answer(self) -> None:
         for what, is_connected, silent_for, address, waited, expected in (
             ("a restart", False, 0, "same", 0, "accept"),
@@ -91,11 +110,14 @@ class Admission(unittest.TestCase):
             ("a copy with the same peers", True, 0.1, "same", 0.7, "refuse"),
             ("a copy with its own peers", True, 0, "other", 0.5, "refuse"),
             ("a copy that calls before the member", False, 0.1, "other", 0.1, "wait"),
-            ("a move", False, 1.5, "other", 0, "accept"),
+            ("a copy after an outage of this node", False, 60, "refused", 1.4, "wait"),
+            ("a move", False, 1.5, "other", 1.5, "accept"),
+            ("a move that left a half-open connection", True, 1.5, "other", 1.5, "accept"),
             ("a copy while the member restarts", False, 9, "refused", 0, "refuse"),
-            ("a copy of a member that has gone", False, 10, "refused", 0, "accept"),
+            ("a copy of a member that has gone", False, 10, "refused", 1.5, "accept"),
         ):
             member = Presence(0)
+            member.hear(0, has_keep_alive=True)
             self.assertEqual(member.admit(Caller("refused", True, -0.5), True, 0), "refuse")
             caller = Caller(address, address != "same", silent_for - waited)
             self.assertEqual(member.admit(caller, is_connected, silent_for), expected, what)

@@ -31,6 +31,11 @@ export class AddressTable {
   readonly #nodes = new Map<number, Addresses>();
   /** The nodes whose last resort is left out until the next start. */
   readonly #skipsLastResort = new Set<number>();
+  /**
+   * Addresses of the original, if this directory is a copy. Each is left out until the next start, or
+   * until its node connects from there.
+   */
+  readonly #refusedAt = new Map<number, string>();
 
   /**
    * A table without a history. If the node stores none, the log is `newer` than the configured
@@ -66,7 +71,9 @@ export class AddressTable {
       const node = this.#entry(id);
       if (!address || node.logged === address) continue;
       if (node.logged) [node.newer, node.moved] = ['logged', false];
-      else if (node.newer === 'configured') node.newer = 'unknown'; // it may have been added before or after that start
+      else if (node.newer === 'configured')
+        node.newer = 'unknown'; // it may have been added before or after that start
+      else if (!node.configured) node.moved = !!node.announced && node.announced !== address;
       node.logged = address;
     }
   }
@@ -74,14 +81,20 @@ export class AddressTable {
   /** Takes the address that a node has named on a connection that was accepted. */
   setAnnounced(id: number, address: string): void {
     const node = this.#entry(id);
-    node.moved ||= this.isOtherAddress(id, address);
+    // A first announcement does not outrank a configured address, which may be that of a proxy.
+    node.moved ||= this.isOtherAddress(id, address) && (!!node.announced || !node.configured);
+    if (this.#refusedAt.get(id) === address) this.#refusedAt.delete(id);
     node.announced = address;
   }
 
-  /** Whether a node has announced an address before, and this is another one. */
+  /**
+   * Whether this is another address than the node has announced last. If it has announced none,
+   * whether it is known by other addresses only.
+   */
   isOtherAddress(id: number, address: string): boolean {
-    const announced = this.#nodes.get(id)?.announced;
-    return !!announced && announced !== address;
+    const { configured, logged, announced } = this.#nodes.get(id) ?? NONE;
+    const known = announced ? [announced] : [configured, logged].filter((it) => it);
+    return !!address && known.length > 0 && !known.includes(address);
   }
 
   /** Forgets what nodes have announced that are not in the log, unless they are peers. */
@@ -99,11 +112,11 @@ export class AddressTable {
   }
 
   /**
-   * Notes that a node has refused this one as a second process. If that was at the last resort, this
+   * Notes that a node has refused this one as a second process. If `peers` disagrees with the log, this
    * directory is a copy, and must leave the original alone.
    */
   refusedAt(id: number, address: string): void {
-    if (this.#nodes.get(id)?.logged === address) this.#skipsLastResort.add(id);
+    if (this.disagreements().length && this.#nodes.get(id)?.configured !== address) this.#refusedAt.set(id, address);
   }
 
   /** A node's addresses, in the order in which to try them. `uptime` is in milliseconds. */
@@ -112,7 +125,7 @@ export class AddressTable {
     const order = newer === 'logged' && logged ? [logged, announced, configured] : [configured, announced];
     if (newer === 'unknown' && uptime >= LAST_RESORT_DELAY && !this.#skipsLastResort.has(id)) order.push(logged);
     if (moved) order.unshift(announced);
-    return [...new Set(order)].filter((address) => address);
+    return [...new Set(order)].filter((address) => address && address !== this.#refusedAt.get(id));
   }
 
   /** A message for each member whose configured address comes before a different one in the log. */

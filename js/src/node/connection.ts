@@ -4,13 +4,13 @@ import type { LocalNode } from '../network.js';
 import { parse } from './address.js';
 import { type Certificates, explain } from './certificates.js';
 import { parseStream } from './stream-parser.js';
-import { frame, type Lane, REFUSED, readReply } from './wire.js';
+import { frame, KEEP_ALIVE, type Lane, REFUSED, readReply } from './wire.js';
 
 /**
  * The interval of keep-alive frames in each lane, in milliseconds. By those of lane 0, the peer tells
  * this node from a second process.
  */
-const KEEP_ALIVE = [500, 10_000] as const;
+const KEEP_ALIVE_INTERVAL = [500, 10_000] as const;
 /** The timeout of a handshake, and the delay before a reconnect, in milliseconds. */
 const HANDSHAKE_TIMEOUT = 5_000;
 const RECONNECT_DELAY = 100;
@@ -168,8 +168,8 @@ export class Connection {
       HANDSHAKE_TIMEOUT,
     );
     const keepAlive = setInterval(
-      () => this.#socket === socket && socket.write(frame(new Uint8Array())),
-      KEEP_ALIVE[this.lane],
+      () => this.#socket === socket && socket.write(KEEP_ALIVE),
+      KEEP_ALIVE_INTERVAL[this.lane],
     );
     socket.once('connect', () => this.#attempts.has(socket) && this.#keepOnly(socket));
     socket.on('error', (error: Error & { refusal?: number }) => {
@@ -216,6 +216,7 @@ export class Connection {
     if (!this.#attempts.delete(socket)) return;
     [this.#socket, this.reachedAt, this.seenAt] = [socket, address, address];
     [this.#waitsSince, this.#unanswered] = [performance.now(), 0];
+    socket.write(KEEP_ALIVE); // shows that keep-alives follow
     this.route.accepted(address);
   }
 

@@ -10,7 +10,7 @@ import { Certificates } from './certificates.js';
 import { Connection, type Route } from './connection.js';
 import { type TlsOptions, validateTlsOptions } from './identity.js';
 import { closeGracefully, parseStream } from './stream-parser.js';
-import { FRAME_HEAD, type Hello, hello, type Lane, NO_CLUSTER, REFUSED, readFrames, readHello, reply } from './wire.js';
+import { type Hello, hello, KEEP_ALIVE, type Lane, NO_CLUSTER, REFUSED, readFrames, readHello, reply } from './wire.js';
 
 /** Options of {@link tcp}. */
 export interface TcpOptions {
@@ -309,19 +309,19 @@ class Tcp implements Network {
     this.#accepted.get(key)?.destroy();
     this.#accepted.set(key, socket);
     const presence = this.#presenceOf(sender);
-    const hear = (bytes?: Buffer) => {
+    this.#heard.set(sender, performance.now());
+    socket.on('data', (bytes: Buffer) => {
       const now = performance.now();
-      if (!lane) presence.heardAt = now;
+      if (!lane) presence.hear(now, KEEP_ALIVE.equals(bytes.subarray(0, KEEP_ALIVE.length)));
       // A keep-alive does not show that this node's envelopes arrive.
-      if (bytes?.length !== FRAME_HEAD) this.#heard.set(sender, now);
-    };
-    hear();
-    socket.on('data', hear);
+      if (!KEEP_ALIVE.equals(bytes)) this.#heard.set(sender, now);
+    });
     socket.on('close', () => {
       if (this.#accepted.get(key) === socket) this.#accepted.delete(key);
       this.#update();
     });
     if (lane) return;
+    presence.connect(performance.now());
     this.#addresses.setAnnounced(sender, address);
     const outgoing = this.#connections.get(key);
     if (outgoing) outgoing.seenAt = address;

@@ -43,8 +43,8 @@ const REFUSALS = [
 export const REFUSED = { anotherCluster: 2, noRoom: 4, plain: 7, certificate: 8, secondProcess: 9 };
 /** Stands for the id of a cluster until it is known. */
 export const NO_CLUSTER = '0'.repeat(32);
-/** The length of a frame's header, which is all that a keep-alive has. */
-export const FRAME_HEAD = 8;
+/** A frame without a payload. */
+export const KEEP_ALIVE = frame(new Uint8Array());
 /** The content type of a TLS handshake record. */
 const TLS = 0x16;
 
@@ -68,7 +68,7 @@ export function reply(code: number, node: number): Buffer {
 
 /** The header of a frame. The payload follows. */
 export function frame(payload: Uint8Array): Buffer {
-  const head = Buffer.alloc(FRAME_HEAD);
+  const head = Buffer.alloc(8);
   head.writeUInt32LE(payload.length, 0);
   head.writeUInt32LE(crc32(payload, crc32(head.subarray(0, 4))), 4);
   return head;
@@ -152,7 +152,7 @@ export function* readHello(own: HelloChecks, answer: (reply: Buffer) => void): G
 /** Parses frames until the connection ends. Empty frames are keep-alives. */
 export function* readFrames(take: (payload: Buffer) => void): Generator<number, never, Buffer> {
   for (;;) {
-    const head = yield FRAME_HEAD;
+    const head = yield 8;
     const length = head.readUInt32LE(0);
     if (length > MAX_FRAME) throw new Error(`a frame of ${length} bytes: expected at most ${MAX_FRAME}`);
     const payload = length ? yield length : Buffer.alloc(0);

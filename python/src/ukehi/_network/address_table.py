@@ -47,6 +47,9 @@ class AddressTable:
         """
         self._nodes = defaultdict(Addresses, {id: Addresses(it, newer=newer) for id, it in configured.items()})
         self._skips_last_resort: set[int] = set()  # until the next start
+        # Addresses of the original, if this directory is a copy. Each is left out until the next start, or until its
+        # node connects from there.
+        self._refused_at: dict[int, str] = {}
 
     @classmethod
     def restore(cls, stored: str, configured: Mapping[int, str]) -> AddressTable:
@@ -83,16 +86,24 @@ class AddressTable:
                 node.newer, node.moved = "logged", False
             elif node.newer == "configured":
                 node.newer = "unknown"  # the member may have been added before or after that start
+            elif not node.configured:
+                node.moved = node.announced not in ("", address)
             node.logged = address
 
     def set_announced(self, id: int, address: str) -> None:
         """Takes the address that a node has named on a connection that was accepted."""
-        self._nodes[id].moved |= self.is_other_address(id, address)
-        self._nodes[id].announced = address
+        node = self._nodes[id]
+        # A first announcement does not outrank a configured address, which may be that of a proxy.
+        node.moved |= self.is_other_address(id, address) and bool(node.announced or not node.configured)
+        node.announced = address
+        if self._refused_at.get(id) == address:
+            del self._refused_at[id]
 
     def is_other_address(self, id: int, address: str) -> bool:
-        """Whether a node has announced an address before, and this is another one."""
-        return self._get(id).announced not in ("", address)
+        """Whether this is another address than the node has announced last, or else than all that it is known by."""
+        node = self._get(id)
+        known = {node.announced} if node.announced else {node.configured, node.logged} - {""}
+        return bool(address and known) and address not in known
 
     def forget_others(self, is_peer: Callable[[int], bool]) -> None:
         """Forgets what nodes have announced that are not in the log, unless they are peers."""
@@ -110,10 +121,10 @@ class AddressTable:
     def refused_at(self, id: int, address: str) -> None:
         """Notes that a node has refused this one as a second process.
 
-        If that was at the last resort, this directory is a copy, and must leave the original alone.
+        If `peers` disagrees with the log, this directory is a copy, and must leave the original alone.
         """
-        if self._get(id).logged == address:
-            self._skips_last_resort.add(id)
+        if any(self.disagreements()) and self._get(id).configured != address:
+            self._refused_at[id] = address
 
     def addresses(self, id: int, uptime: float) -> list[str]:
         """A node's addresses, in the order in which to try them. `uptime` is in seconds."""
@@ -125,7 +136,7 @@ class AddressTable:
             order.append(node.logged)
         if node.moved:
             order.insert(0, node.announced)
-        return [address for address in dict.fromkeys(order) if address]
+        return [address for address in dict.fromkeys(order) if address not in ("", self._refused_at.get(id))]
 
     def disagreements(self) -> Iterator[tuple[int, str]]:
         """A level and a message for each member whose configured address comes before a different one in the log."""

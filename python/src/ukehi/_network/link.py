@@ -199,7 +199,7 @@ class Link:
         ]
         try:
             while not any(end.done() for end in ends):
-                writer.write(wire.encode_frame(b""))
+                writer.write(wire.KEEP_ALIVE)
                 await asyncio.wait(ends, timeout=KEEP_ALIVE[self._lane], return_when=asyncio.FIRST_COMPLETED)
         finally:
             for end in ends:

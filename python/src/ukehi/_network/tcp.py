@@ -305,8 +305,9 @@ class Tcp:
         if key in self._accepted:
             self._accepted[key].transport.abort()
         self._accepted[key] = writer
-        self._hear(hello, b"")
+        self._heard[hello.sender] = self._loop.time()
         if hello.lane == 0:
+            self._presence(hello.sender).connect(self._loop.time())
             self.table.set_announced(hello.sender, hello.address)
             if key in self._links:
                 self._links[key].seen_at = hello.address
@@ -314,8 +315,8 @@ class Tcp:
 
     def _hear(self, hello: wire.Hello, data: bytes) -> None:
         if hello.lane == 0:
-            self._presence(hello.sender).heard_at = self._loop.time()
-        if len(data) != wire.FRAME_HEAD:  # a keep-alive does not show that this node's envelopes arrive
+            self._presence(hello.sender).hear(self._loop.time(), data.startswith(wire.KEEP_ALIVE))
+        if data != wire.KEEP_ALIVE:  # a keep-alive does not show that this node's envelopes arrive
             self._heard[hello.sender] = self._loop.time()
 
     async def _read(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, hello: wire.Hello) -> None:

@@ -17,9 +17,6 @@ PREAMBLE = MAGIC + struct.pack("<H", VERSION)
 MAX_FRAME = 32 << 20
 """The largest payload of a frame in bytes."""
 
-FRAME_HEAD = 8
-"""The length of a frame's header, which is all that a keep-alive has."""
-
 NO_CLUSTER = ClusterId(0, 0)
 """Stands for the id of a cluster until it is known."""
 
@@ -90,6 +87,9 @@ def encode_frame(payload: bytes) -> bytes:
     return length + struct.pack("<I", zlib.crc32(payload, zlib.crc32(length))) + payload
 
 
+KEEP_ALIVE = encode_frame(b"")
+
+
 async def read_hello(reader: asyncio.StreamReader, refuse: Callable[[int, str], None]) -> Hello:
     """Reads the hello of a peer. Calls `refuse` with a code and a reason if the peer has another version."""
     start = await reader.readexactly(10)
@@ -139,14 +139,14 @@ class FrameReader:
         buffer = self._buffer
         buffer += data
         at = 0
-        while len(buffer) - at >= FRAME_HEAD:
+        while len(buffer) - at >= 8:
             length, checksum = struct.unpack_from("<II", buffer, at)
             if length > MAX_FRAME:
                 raise ProtocolError(f"a frame of {length} bytes: expected at most {MAX_FRAME}")
-            end = at + FRAME_HEAD + length
+            end = at + 8 + length
             if end > len(buffer):
                 break
-            payload = bytes(buffer[at + FRAME_HEAD : end])
+            payload = bytes(buffer[at + 8 : end])
             if zlib.crc32(payload, zlib.crc32(buffer[at : at + 4])) != checksum:
                 raise ProtocolError("a damaged frame")
             at = end
