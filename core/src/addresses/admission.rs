@@ -40,7 +40,7 @@ pub struct Caller {
 pub struct Presence {
     /// Whether its main connection to this node is open, or seems to be.
     pub is_connected: bool,
-    /// Whether a keep-alive has arrived on it within 5 s of its start, which released versions never do.
+    /// Whether that connection began with two keep-alives, which those of released versions never do.
     pub sends_keep_alives: bool,
     /// The time since bytes arrived on such a connection, or else since this node started.
     pub silent_for: Duration,

@@ -207,7 +207,7 @@ where
         traffic.bytes.inc_by(u64::try_from(count).unwrap_or(u64::MAX));
         let mut burst = Vec::new();
         let decoded = drain(&mut decoder, &mut burst);
-        main_of.inspect(|peer| peer.begin_delivery(decoded.is_ok_and(|frames| frames > burst.len())));
+        main_of.inspect(|peer| peer.begin_delivery(decoded.is_ok_and(|frames| frames >= burst.len() + 2)));
         // Frames before a damaged one are valid, so they are delivered.
         if !burst.is_empty() {
             traffic.envelopes.inc_by(u64::try_from(burst.len()).unwrap_or(u64::MAX));

@@ -17,7 +17,7 @@ use super::queue::{AllQueues, PeerQueue};
 /// The most addresses of refused processes that are remembered for one peer.
 const MAX_REFUSED: usize = 16;
 
-/// The time within which the first keep-alive arrives, unless its sender is of version 0.2.1 or earlier.
+/// The time within which two keep-alives arrive together, unless their sender is of version 0.2.1 or earlier.
 const FIRST_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ struct Incoming {
     heard: Instant,
     /// When the main connection was accepted.
     accepted: Instant,
-    /// Whether a keep-alive has arrived on it soon after that.
+    /// Whether two keep-alives have arrived on it soon after that.
     sends_keep_alives: bool,
     /// Whether the main connection waits for the node, so that its silence means nothing.
     is_delivering: bool,
@@ -118,9 +118,9 @@ impl Peer {
     }
 
     /// Notes that bytes have arrived on the main connection, and wait for the node to take them.
-    pub(super) fn begin_delivery(&self, has_keep_alive: bool) {
+    pub(super) fn begin_delivery(&self, has_two_keep_alives: bool) {
         let mut incoming = lock(&self.incoming);
-        incoming.sends_keep_alives |= has_keep_alive && incoming.accepted.elapsed() < FIRST_KEEP_ALIVE;
+        incoming.sends_keep_alives |= has_two_keep_alives && incoming.accepted.elapsed() < FIRST_KEEP_ALIVE;
         (incoming.heard, incoming.is_delivering) = (Instant::now(), true);
     }
 

@@ -9,7 +9,7 @@
 const SILENCE = 1_500;
 /** The same for nodes of version 0.2.1 and earlier, which send a keep-alive every 10 s. */
 const RELEASED_SILENCE = 11_000;
-/** The time within which the first keep-alive of a later version arrives. */
+/** The time within which the two first keep-alives of a later version arrive. */
 const FIRST_KEEP_ALIVE = 5_000;
 /** Bytes that arrive within this time after a caller may have left before it, from the same process. */
 const IN_FLIGHT = 500;

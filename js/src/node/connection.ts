@@ -4,7 +4,7 @@ import type { LocalNode } from '../network.js';
 import { parse } from './address.js';
 import { type Certificates, explain } from './certificates.js';
 import { parseStream } from './stream-parser.js';
-import { frame, KEEP_ALIVE, type Lane, REFUSED, readReply } from './wire.js';
+import { frame, KEEP_ALIVE, type Lane, REFUSED, readReply, TWO_KEEP_ALIVES } from './wire.js';
 
 /**
  * The interval of keep-alive frames in each lane, in milliseconds. By those of lane 0, the peer tells
@@ -216,7 +216,7 @@ export class Connection {
     if (!this.#attempts.delete(socket)) return;
     [this.#socket, this.reachedAt, this.seenAt] = [socket, address, address];
     [this.#waitsSince, this.#unanswered] = [performance.now(), 0];
-    socket.write(KEEP_ALIVE); // shows that keep-alives follow
+    socket.write(TWO_KEEP_ALIVES); // shows that keep-alives follow
     this.route.accepted(address);
   }
 

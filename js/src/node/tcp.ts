@@ -10,7 +10,18 @@ import { Certificates } from './certificates.js';
 import { Connection, type Route } from './connection.js';
 import { type TlsOptions, validateTlsOptions } from './identity.js';
 import { closeGracefully, parseStream } from './stream-parser.js';
-import { type Hello, hello, KEEP_ALIVE, type Lane, NO_CLUSTER, REFUSED, readFrames, readHello, reply } from './wire.js';
+import {
+  type Hello,
+  hello,
+  KEEP_ALIVE,
+  type Lane,
+  NO_CLUSTER,
+  REFUSED,
+  readFrames,
+  readHello,
+  reply,
+  TWO_KEEP_ALIVES,
+} from './wire.js';
 
 /** Options of {@link tcp}. */
 export interface TcpOptions {
@@ -312,7 +323,7 @@ class Tcp implements Network {
     this.#heard.set(sender, performance.now());
     socket.on('data', (bytes: Buffer) => {
       const now = performance.now();
-      if (!lane) presence.hear(now, KEEP_ALIVE.equals(bytes.subarray(0, KEEP_ALIVE.length)));
+      if (!lane) presence.hear(now, TWO_KEEP_ALIVES.equals(bytes.subarray(0, TWO_KEEP_ALIVES.length)));
       // A keep-alive does not show that this node's envelopes arrive.
       if (!KEEP_ALIVE.equals(bytes)) this.#heard.set(sender, now);
     });

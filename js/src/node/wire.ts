@@ -45,6 +45,8 @@ export const REFUSED = { anotherCluster: 2, noRoom: 4, plain: 7, certificate: 8,
 export const NO_CLUSTER = '0'.repeat(32);
 /** A frame without a payload. */
 export const KEEP_ALIVE = frame(new Uint8Array());
+/** Begins a connection whose sender is never silent for long. Versions up to 0.2.1 send at most one. */
+export const TWO_KEEP_ALIVES = Buffer.concat([KEEP_ALIVE, KEEP_ALIVE]);
 /** The content type of a TLS handshake record. */
 const TLS = 0x16;
 

@@ -16,7 +16,7 @@ RELEASED_SILENCE = 11.0
 """The same for nodes of version 0.2.1 and earlier, which send a keep-alive every 10 s."""
 
 FIRST_KEEP_ALIVE = 5.0
-"""The time within which the first keep-alive of a later version arrives."""
+"""The time within which the two first keep-alives of a later version arrive."""
 
 IN_FLIGHT = 0.5
 """Bytes that arrive within this time after a caller may have left before it, from the same process."""

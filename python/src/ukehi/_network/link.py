@@ -198,9 +198,11 @@ class Link:
             self._loop.create_task(self._is_silent.wait()),
         ]
         try:
+            writer.write(2 * wire.KEEP_ALIVE)  # shows that more follow soon; versions up to 0.2.1 begin with one
             while not any(end.done() for end in ends):
-                writer.write(wire.KEEP_ALIVE)
-                await asyncio.wait(ends, timeout=KEEP_ALIVE[self._lane], return_when=asyncio.FIRST_COMPLETED)
+                ended, _ = await asyncio.wait(ends, timeout=KEEP_ALIVE[self._lane], return_when=asyncio.FIRST_COMPLETED)
+                if not ended:
+                    writer.write(wire.KEEP_ALIVE)
         finally:
             for end in ends:
                 end.add_done_callback(discard)

@@ -315,7 +315,7 @@ class Tcp:
 
     def _hear(self, hello: wire.Hello, data: bytes) -> None:
         if hello.lane == 0:
-            self._presence(hello.sender).hear(self._loop.time(), data.startswith(wire.KEEP_ALIVE))
+            self._presence(hello.sender).hear(self._loop.time(), data.startswith(2 * wire.KEEP_ALIVE))
         if data != wire.KEEP_ALIVE:  # a keep-alive does not show that this node's envelopes arrive
             self._heard[hello.sender] = self._loop.time()
 
