@@ -1,6 +1,8 @@
 //! Restores earlier states of a cluster from a backup and the archives of its nodes, with real
 //! processes.
 
+mod histories;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -337,12 +339,20 @@ fn another_archive_fills_a_gap_inside_a_file() {
     let new = restored(&old, &path("backup"), &[with_gap, rest], "latest");
     assert_eq!(cmd("DBSIZE").query::<u32>(&mut new.node(1).connect()).expect("a read"), 20);
 
-    // Nothing but the damage shows that there were later entries.
+    // A crash tears the last record. Nothing but the damage shows that there was one.
+    let mut torn = records.clone();
+    torn[records.len() - 1].truncate(20);
+    let (done, words) = restore(&[write_archive(path("torn"), &file, &header, &torn)]);
+    assert!(done && words.contains("is damaged or incomplete"), "{words}");
+
+    // Whole records after a damaged one are never left out, and are used if the gap is filled.
     let mut flipped = records.clone();
-    flipped[records.len() - 3][20] ^= 1;
+    flipped[records.len() - 10][1] ^= 1;
     let damaged = write_archive(path("damaged"), &file, &header, &flipped);
     let (done, words) = restore(std::slice::from_ref(&damaged));
-    assert!(done && words.contains("is damaged or incomplete"), "{words}");
+    assert!(!done && words.contains("are missing") && words.contains("is damaged or incomplete"), "{words}");
+    let new = restored(&old, &path("backup"), &[damaged.clone(), path("rest")], "latest");
+    assert_eq!(cmd("DBSIZE").query::<u32>(&mut new.node(1).connect()).expect("a read"), 20);
     let (done, words) = restore(&[damaged, path("archive")]);
     assert!(done && !words.contains("damaged"), "{words}");
 }
@@ -404,4 +414,13 @@ fn an_old_copy_of_a_directory_gets_a_new_archive() {
     let archives = [replaced.clone(), later];
     let (done, words) = said(&mut restore_command(&path("first backup"), &archives, "latest", &path("mixed")));
     assert!(!done && words.contains("the cluster has lost archived entries"), "{words}");
+
+    // Nor are they left out in silence, whether the longer history is given beside them or above them.
+    for (archives, expected) in [
+        (vec![replaced.clone(), replaced.with_file_name("node-1")], "has another entry"),
+        (vec![path("archive")], "node-1.replaced-1: entries until"),
+    ] {
+        let (done, words) = said(&mut restore_command(&path("first backup"), &archives, "latest", &path("mixed")));
+        assert!(!done && words.contains(expected), "{words}");
+    }
 }

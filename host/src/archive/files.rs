@@ -11,6 +11,7 @@ use amaters_cluster_core::{ArchivedEntries, ClusterId, LogIndex, NodeId};
 use super::end::ArchiveEnd;
 use super::error::ArchiveError;
 use super::format::{self, ArchiveHeader, HEADER_BYTES};
+use super::lineage::Lineage;
 use super::reader::{EXTENSION, REPLACED, last_record};
 use crate::wal::disk::sync_dir;
 
@@ -33,6 +34,7 @@ pub(super) struct ArchiveFiles {
     found: Option<ArchiveEnd>,
     /// Whether there was an archive before, so that a later beginning is a gap.
     continues: bool,
+    lineage: Option<Lineage>,
     current: Option<OpenFile>,
 }
 
@@ -61,7 +63,18 @@ impl ArchiveFiles {
         let last = record.as_ref().map_or(LogIndex::NONE, ArchivedEntries::last);
         let found = record.as_ref().and_then(ArchiveEnd::of);
         let continues = !last.is_none() || !archived.is_none();
-        Ok(Self { dir: own, cluster, node, last, found, continues, current: None })
+        Ok(Self { dir: own, cluster, node, last, found, continues, lineage: None, current: None })
+    }
+
+    /// Stores the cluster's origin beside its entries. That of another cluster is ignored: a recovery
+    /// that was interrupted has left it.
+    pub(super) fn keep_lineage(&mut self, lineage: Option<Lineage>) -> Result<(), ArchiveError> {
+        self.lineage = lineage.filter(|lineage| lineage.cluster == self.cluster);
+        self.write_lineage()
+    }
+
+    fn write_lineage(&self) -> Result<(), ArchiveError> {
+        self.lineage.as_ref().map_or(Ok(()), |lineage| lineage.write(&self.dir))
     }
 
     /// The last archived entry; 0 for none.
@@ -136,7 +149,7 @@ impl ArchiveFiles {
             aside.display()
         );
         (self.last, self.found) = (LogIndex::NONE, None);
-        Ok(())
+        self.write_lineage()
     }
 }
 

@@ -38,6 +38,9 @@ pub(super) enum HeaderError {
 }
 
 impl ArchiveHeader {
+    /// The size of a header in bytes: a longer file has records.
+    pub const BYTES: u64 = HEADER_BYTES as u64;
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
         bytes.extend_from_slice(&MAGIC);
@@ -98,6 +101,16 @@ pub(super) fn decode(file: u64, record: &[u8]) -> Option<ArchivedEntries> {
         && (1..=archived.count).contains(&archived.committed)
         && archived.first.0.checked_add(u64::from(archived.count)).is_some();
     is_valid.then_some(archived)
+}
+
+/// Whether these bytes begin with a valid record. Its fields are checked before its checksum, so that
+/// a search for the next record takes little time.
+pub(super) fn begins_with_record(file: u64, bytes: &[u8]) -> bool {
+    let number = |at: usize| bytes.get(at..)?.first_chunk().map(|number| u32::from_le_bytes(*number));
+    let (Some(length), Some(count), Some(committed)) = (number(0), number(12), number(16)) else { return false };
+    (1..=count).contains(&committed)
+        && count < length
+        && bytes.get(..length as usize).is_some_and(|record| decode(file, record).is_some())
 }
 
 /// Appends the checksum of all bytes from `start` on.

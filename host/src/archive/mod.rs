@@ -27,6 +27,7 @@ mod end;
 mod error;
 mod files;
 mod format;
+mod lineage;
 mod metrics;
 mod reader;
 #[cfg(test)]
@@ -50,7 +51,8 @@ use files::ArchiveFiles;
 
 pub use error::ArchiveError;
 pub use format::ArchiveHeader;
-pub use reader::{ArchiveReader, archive_files, first_index};
+pub use lineage::{Branching, Lineage};
+pub use reader::{ArchiveReader, archive_files, first_index, replaced_archives};
 
 /// How long entries are gathered before they are written together. One sync for each second costs
 /// little, even on the disk of the journal.
@@ -224,7 +226,8 @@ impl ArchiveTask {
         let mut files = match self.files.take() {
             Some(files) => files,
             None => {
-                let files = ArchiveFiles::open(&self.dir, self.cluster()?, self.node, self.archived)?;
+                let mut files = ArchiveFiles::open(&self.dir, self.cluster()?, self.node, self.archived)?;
+                files.keep_lineage(self.lineage())?;
                 tracing::info!("archives writes in {}, after entry {}", self.dir.display(), files.last());
                 files
             }
@@ -252,6 +255,15 @@ impl ArchiveTask {
         let cluster = self.data_dir.upgrade().map(|data_dir| data_dir.cluster_id()).filter(|id| !id.is_none());
         let unknown = || io::Error::other("the node's cluster is not known yet");
         cluster.ok_or_else(|| ArchiveError::io("write to", &self.dir)(unknown()))
+    }
+
+    /// The origin of a restored or recovered cluster, if this is its first node.
+    fn lineage(&self) -> Option<Lineage> {
+        let dir = self.data_dir.upgrade()?.path().to_owned();
+        Lineage::read(&dir).unwrap_or_else(|error| {
+            tracing::warn!("{error}: backups from before this cluster don't lead to its archive. Make a new backup");
+            None
+        })
     }
 
     fn report(&self, error: &ArchiveError) {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _};
+use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use amaters_cluster_core::{ArchivedEntries, LogIndex};
@@ -60,7 +60,7 @@ impl ArchiveReader {
     /// Reads the next record; `None` at the end of the file.
     ///
     /// # Errors
-    /// The file can't be read, or the record is invalid. Nothing after it can be read.
+    /// The file can't be read, or the record is invalid. Then only [`Self::skip_damage`] leads on.
     pub fn next_record(&mut self) -> Result<Option<ArchivedEntries>, ArchiveError> {
         if self.offset == self.length {
             return Ok(None);
@@ -83,6 +83,22 @@ impl ArchiveReader {
         self.offset += length as u64;
         Ok(Some(archived))
     }
+
+    /// Goes on at the next valid record after an invalid one, or at the end of the file.
+    ///
+    /// # Errors
+    /// The file can't be read.
+    pub fn skip_damage(&mut self) -> Result<(), ArchiveError> {
+        let mut skip = || -> io::Result<()> {
+            let mut rest = Vec::new();
+            self.file.seek(SeekFrom::Start(self.offset))?;
+            self.file.by_ref().take(self.length - self.offset).read_to_end(&mut rest)?;
+            let next = (0..rest.len()).find(|at| format::begins_with_record(self.header.file, &rest[*at..]));
+            self.offset = next.map_or(self.length, |at| self.offset + at as u64);
+            self.file.seek(SeekFrom::Start(self.offset)).map(drop)
+        };
+        skip().map_err(ArchiveError::io("read", &self.path))
+    }
 }
 
 /// The archive files in a directory and the directories of clusters and nodes below it, by name and
@@ -91,27 +107,48 @@ impl ArchiveReader {
 /// # Errors
 /// A directory can't be read.
 pub fn archive_files(dir: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
-    let mut files = Vec::new();
-    collect(dir, LEVELS, &mut files)?;
+    let mut files = Listing::of(dir)?.files;
     files.sort_unstable_by(|a, b| a.file_name().cmp(&b.file_name()).then_with(|| a.cmp(b)));
     Ok(files)
 }
 
-fn collect(dir: &Path, levels: u32, files: &mut Vec<PathBuf>) -> Result<(), ArchiveError> {
-    for entry in fs::read_dir(dir).map_err(ArchiveError::io("read", dir))? {
-        let path = entry.map_err(ArchiveError::io("read", dir))?.path();
-        if path.extension().is_some_and(|extension| extension == EXTENSION) {
-            files.push(path);
-        } else if levels > 0 && path.is_dir() && !is_skipped(&path) {
-            collect(&path, levels - 1, files)?;
-        }
-    }
-    Ok(())
+/// The directories below `dir` that were put aside, since their node's log has lost their last entries.
+///
+/// # Errors
+/// A directory can't be read.
+pub fn replaced_archives(dir: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
+    Ok(Listing::of(dir)?.replaced)
 }
 
-fn is_skipped(dir: &Path) -> bool {
-    let is_replaced = |extension: &OsStr| extension.to_string_lossy().starts_with(REPLACED);
-    dir.file_name().is_some_and(|name| name == "lost+found") || dir.extension().is_some_and(is_replaced)
+#[derive(Default)]
+struct Listing {
+    files: Vec<PathBuf>,
+    replaced: Vec<PathBuf>,
+}
+
+impl Listing {
+    fn of(dir: &Path) -> Result<Self, ArchiveError> {
+        let mut listing = Self::default();
+        listing.add(dir, LEVELS)?;
+        Ok(listing)
+    }
+
+    fn add(&mut self, dir: &Path, levels: u32) -> Result<(), ArchiveError> {
+        let is_replaced = |extension: &OsStr| extension.to_string_lossy().starts_with(REPLACED);
+        for entry in fs::read_dir(dir).map_err(ArchiveError::io("read", dir))? {
+            let path = entry.map_err(ArchiveError::io("read", dir))?.path();
+            if path.extension().is_some_and(|extension| extension == EXTENSION) {
+                self.files.push(path);
+            } else if levels > 0 && path.is_dir() && !path.ends_with("lost+found") {
+                if path.extension().is_some_and(is_replaced) {
+                    self.replaced.push(path);
+                } else {
+                    self.add(&path, levels - 1)?;
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The index of the first entry in a file, from its name.

@@ -20,6 +20,7 @@ const GROUP: GroupId = GroupId(0);
 const PIECE_BYTES: usize = 1 << 20;
 
 /// Decrypts the files of a cluster.
+#[derive(Clone)]
 pub(super) struct OfflineKeys {
     cluster: String,
     keys: KeyRing,

@@ -12,6 +12,7 @@ use clap::Args;
 use super::keep_files_private;
 use super::key::KeySource;
 use super::offline_keys::{OfflineKeys, offline_config, restore_newest_snapshot};
+use amaters_cluster::archive::{Branching, Lineage};
 use amaters_cluster::durable::data_dir::{DataDir, identity_of};
 use amaters_cluster::persistence::{FilePersistence, RaftPersistence as _};
 use amaters_cluster::wal::{WalOptions, WalReader};
@@ -81,7 +82,11 @@ pub(super) fn command(options: &RecoverOptions) -> Result<ExitCode> {
     let on_durable = Box::new(move |durable| drop(report.send(durable)));
     let mut journal = FilePersistence::open(Arc::clone(&dir), WalOptions::default(), on_durable)?;
     journal.recover(&mut |_| Ok(()))?; // the node has read it above
+    let (last, time) = (node.log().last(), node.log().timestamp());
     let cluster = node.bootstrap_from_log()?;
+    let (name, sealed) = (identity.cluster.clone(), identity.sealed);
+    Lineage { cluster, name, sealed, made_by: Branching::Recovery, parent: old.cluster, time, last }
+        .write(dir.path())?;
     let mut effects = Vec::new();
     node.step(Instant(0), Input::Tick, &mut effects);
     for effect in effects {
@@ -94,7 +99,7 @@ pub(super) fn command(options: &RecoverOptions) -> Result<ExitCode> {
     dir.belongs_to(cluster, true)?;
     println!(
         "Node {} is the only member of the new cluster {cluster}. Start it as before; then start the others with empty \
-         data directories and --join, one after the other.",
+         data directories and --join, one after the other. Then make a new backup.",
         identity.node
     );
     Ok(ExitCode::SUCCESS)

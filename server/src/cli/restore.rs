@@ -15,14 +15,18 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
 
 mod archives;
+mod histories;
 mod replay;
+mod runs;
 mod staging;
 mod start_command;
+mod state;
 mod until;
 
-use archives::{BackupEnd, Part, Plan, plan, utc};
-use replay::{LastWrite, Replay};
+use archives::{BackupEnd, Plan, plan, utc};
+use replay::LastWrite;
 use staging::StagingDirectory;
+use state::RestoredState;
 use until::Until;
 
 use super::key::KeySource;
@@ -30,6 +34,7 @@ use super::offline_keys::{OfflineKeys, offline_config};
 use super::options::{cluster_name, host_and_port, path};
 use super::snapshot::SnapshotCheck;
 use super::{Advice, keep_files_private};
+use amaters_cluster::archive::{Branching, Lineage};
 use amaters_cluster::durable::data_dir::{DataDir, Identity};
 use amaters_cluster::durable::{create_dir, write_journal};
 use amaters_cluster::snapshot::NewSnapshot;
@@ -41,8 +46,8 @@ const PIECE_BYTES: usize = 1 << 20;
 /// The name of a cluster without `--cluster`.
 const DEFAULT_CLUSTER: &str = "ukehi";
 
-/// The name of the backup's copy with the writes of archives, while it is needed.
-const LATER_BACKUP: &str = "later-backup";
+/// The directory for copies of the backup with the writes of archives, while they are needed.
+const LATER_BACKUPS: &str = "later-backups";
 
 /// Options of `ukehi restore`.
 #[derive(Debug, Args)]
@@ -58,6 +63,10 @@ pub struct RestoreOptions {
     /// seconds, '10m ago', or latest
     #[arg(long, value_name = "TIME", requires = "archive", default_value = "latest")]
     until: Until,
+    /// Restores the history of the cluster with this id, if the archives have several: each restore
+    /// and each recovery begins one. Without this option, the command lists them
+    #[arg(long, value_name = "CLUSTER_ID", requires = "archive")]
+    follow: Option<ClusterId>,
     /// The new node's data directory, which must be empty or new
     #[arg(long, value_name = "DIR", value_parser = path)]
     data_dir: PathBuf,
@@ -95,15 +104,18 @@ pub fn restore(options: &RestoreOptions) -> Result<ExitCode> {
     keep_files_private();
     let RestoreOptions { from, data_dir, .. } = options;
     let ciphers = BackupKeys::new(options)?;
-    let backup = check(from, &ciphers).with_context(|| format!("{} is not a valid backup", from.display()))?;
+    let backup =
+        check(from, ciphers.original.as_ref()).with_context(|| format!("{} is not a valid backup", from.display()))?;
     let sealed = backup.sealed;
     if sealed.is_none() {
         options.may_be_unencrypted(ciphers.copy.is_some())?;
     }
-    let Plan { parts, damaged } =
-        if options.archive.is_empty() { Plan::default() } else { plan(&options.archive, &backup.end, options.until)? };
+    let plan = match &options.archive[..] {
+        [] => Plan::default(),
+        dirs => plan(dirs, &backup.end, options.follow, options.until)?,
+    };
     let staging = StagingDirectory::create(data_dir)?;
-    let (end, last_write) = match fill(staging.path(), options, &ciphers, backup, &parts) {
+    let (end, last_write) = match fill(staging.path(), options, &ciphers, backup, &plan) {
         Ok(restored) => restored,
         Err(error) => {
             staging.discard();
@@ -117,8 +129,11 @@ pub fn restore(options: &RestoreOptions) -> Result<ExitCode> {
         }
         None => println!("{}: not encrypted, so its authenticity is unknown", from.display()),
     }
-    for damage in damaged {
+    for damage in plan.damaged {
         eprintln!("{damage}: later writes may be missing. If other nodes have archives, add them with --archive");
+    }
+    if let Some(cluster) = options.follow {
+        println!("the history of cluster {cluster} is restored, and any others are left out");
     }
     if let Until::Time(time) = options.until {
         println!("writes are restored up to {}", utc(time));
@@ -133,8 +148,8 @@ pub fn restore(options: &RestoreOptions) -> Result<ExitCode> {
         None => {}
     }
     println!(
-        "{}: a new cluster '{}' of node {}, with the state up to entry {} of term {}. Others join it with --join. \
-         Start it with\n  {}{}",
+        "{}: a new cluster '{}' of node {}, with the state up to entry {} of term {}. Make a new backup once it runs. \
+         Others join it with --join. Start it with\n  {}{}",
         data_dir.display(),
         options.cluster,
         options.id,
@@ -183,9 +198,7 @@ impl BackupKeys {
 
     /// Returns the converter that turns the backup's snapshot into one of the new cluster.
     /// `is_sealed` is whether the backup is encrypted.
-    fn copying(&self, founder: Member, directory: DirectoryId, is_sealed: bool) -> Result<NewCluster> {
-        let mut id = ClusterId::NONE;
-        getrandom::fill(&mut id.0).context("the system has no random numbers")?;
+    fn copying(&self, id: ClusterId, founder: Member, directory: DirectoryId, is_sealed: bool) -> Result<NewCluster> {
         let (Some(original), Some(copy)) = (&self.original, &self.copy) else {
             return Ok(NewCluster::of(id, founder, directory).with_own_numbers());
         };
@@ -207,10 +220,10 @@ struct VerifiedBackup {
 }
 
 /// Verifies a whole backup.
-fn check(from: &Path, ciphers: &BackupKeys) -> Result<VerifiedBackup> {
+fn check(from: &Path, keys: Option<&OfflineKeys>) -> Result<VerifiedBackup> {
     let mut file = File::open(from)?;
     let sealed = is_sealed(&mut file)?;
-    let offline_keys = ciphers.original.as_ref().filter(|_| sealed);
+    let offline_keys = keys.filter(|_| sealed);
     if sealed && offline_keys.is_none() {
         return Err(anyhow!("it is encrypted").context(Advice("add the keys of its cluster: --key-file FILE")));
     }
@@ -221,7 +234,7 @@ fn check(from: &Path, ciphers: &BackupKeys) -> Result<VerifiedBackup> {
     }
     let last = check.finish()?;
     let (cluster, time) = check.cluster_and_time();
-    Ok(VerifiedBackup { end: BackupEnd { cluster, last, time }, sealed: check.sealed_with()? })
+    Ok(VerifiedBackup { end: BackupEnd { cluster, last, time, is_sealed: sealed }, sealed: check.sealed_with()? })
 }
 
 /// Whether the backup is encrypted. Rewinds the file afterwards.
@@ -250,27 +263,21 @@ fn fill(
     options: &RestoreOptions,
     ciphers: &BackupKeys,
     backup: VerifiedBackup,
-    archived: &[Part],
+    plan: &Plan,
 ) -> Result<(BackupEnd, Option<LastWrite>)> {
-    if archived.is_empty() {
-        create_node(dir, options, ciphers, &options.from, backup)?;
-        return Ok((backup.end, None));
+    let (later, id) = (dir.join(LATER_BACKUPS), NodeId(options.id));
+    create_dir(&later)?;
+    let keys = ciphers.original.clone().filter(|_| backup.sealed.is_some());
+    let mut state = RestoredState { file: options.from.clone(), backup, keys, last_write: None, later: &later, id };
+    for (parts, lineage) in &plan.restores {
+        state.apply(parts, Until::Latest)?;
+        state.repeat_restore(lineage)?;
     }
-    let id = NodeId(options.id);
-    let keys = ciphers.original.as_ref().filter(|_| backup.sealed.is_some());
-    let mut replay = Replay::new(&options.from, offline_config(keys, id)?)?;
-    let last_write = replay.apply(archived, options.until.timestamp())?;
-    if !replay.has_advanced(backup.end.last) {
-        create_node(dir, options, ciphers, &options.from, backup)?;
-        return Ok((backup.end, None));
-    }
-    // The result is a backup, too, and is restored like any other.
-    let later = dir.join(LATER_BACKUP);
-    replay.write_backup(&later)?;
-    let backup = check(&later, ciphers).context("internal error: the restored state is not valid")?;
-    create_node(dir, options, ciphers, &later, backup)?;
-    fs::remove_file(later)?;
-    Ok((backup.end, last_write))
+    state.apply(&plan.parts, options.until)?;
+    let original = state.keys.or_else(|| ciphers.original.clone());
+    create_node(dir, options, &BackupKeys { original, copy: ciphers.copy.clone() }, &state.file, state.backup)?;
+    fs::remove_dir_all(&later)?;
+    Ok((state.backup.end, state.last_write))
 }
 
 /// Creates a node's data directory from a backup.
@@ -288,8 +295,13 @@ fn create_node(
     let identity = Identity { cluster, node: id, sealed, machine: String::new() };
     let dir = DataDir::open(dir, &identity)?;
     dir.claim()?;
-    let operations = copy(options, ciphers, &dir.snapshots(), from, backup)?;
+    let mut cluster = ClusterId::NONE;
+    getrandom::fill(&mut cluster.0).context("the system has no random numbers")?;
+    let operations = copy(options, ciphers, cluster, &dir.snapshots(), from, backup)?;
     write_journal(&dir.wal(), &WalOptions::default(), &operations)?;
+    let BackupEnd { cluster: parent, last, time, .. } = backup.end;
+    let name = identity.cluster;
+    Lineage { cluster, name, sealed, made_by: Branching::Restore, parent, time, last }.write(dir.path())?;
     Ok(())
 }
 
@@ -297,6 +309,7 @@ fn create_node(
 fn copy(
     options: &RestoreOptions,
     ciphers: &BackupKeys,
+    cluster: ClusterId,
     snapshots: &Path,
     from: &Path,
     backup: VerifiedBackup,
@@ -307,7 +320,7 @@ fn copy(
     let mut directory = DirectoryId::NONE;
     getrandom::fill(&mut directory.0).context("the system has no random numbers")?;
     let founder = Member { id, address: options.advertise.clone().unwrap_or_default() };
-    let mut copying = ciphers.copying(founder, directory, sealed.is_some())?;
+    let mut copying = ciphers.copying(cluster, founder, directory, sealed.is_some())?;
     let (mut node, mut effects) = (Node::new(offline_config(ciphers.copy.as_ref(), id)?)?, Vec::new());
     let name = copying.name_of(last);
     let (mut file, mut copy, mut written) = (File::open(from)?, Vec::new(), NewSnapshot::begin(snapshots, name)?);

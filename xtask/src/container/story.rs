@@ -13,7 +13,7 @@ use super::{Machine, Machines};
 const PAGES: [&str; 6] = ["backup.md", "disk-space.md", "encryption.md", "install.md", "recover.md", "upgrade.md"];
 
 /// Commands that are not run.
-const NOT_RUN: [Place; 8] = [
+const NOT_RUN: [Place; 10] = [
     ("install.md", "From source", 1),                   // that has been done
     ("install.md", "Archive", 1),                       // installs the same files as the package
     ("install.md", "Container", 1),                     // needs Docker
@@ -22,6 +22,8 @@ const NOT_RUN: [Place; 8] = [
     ("recover.md", "Repair a node from the others", 1), // only an option
     ("recover.md", "Read what is left", 1),             // a dialogue
     ("recover.md", "Cut a damaged journal", 1),         // needs damage, and has tests of its own
+    ("backup.md", "Choose a line of history", 1),       // needs several clusters, and has tests of its own
+    ("backup.md", "Make a staging copy", 1),            // the commands of a backup and a restore
 ];
 
 /// The part of the package's name that the documentation leaves out.

@@ -1,33 +1,16 @@
 //! Finds the entries that follow a backup, in the archives of one or several nodes.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use amaters_cluster::archive::{ArchiveError, ArchiveReader, archive_files, first_index};
-use amaters_cluster_core::{ArchivedEntries, ClusterId, EntryId, LogIndex, Timestamp};
-use anyhow::{Result, anyhow, bail, ensure};
+use amaters_cluster::archive::{Branching, Lineage};
+use amaters_cluster_core::{ClusterId, DirectoryId, EntryId, LogIndex, Member, NewCluster, NodeId, Timestamp};
+use anyhow::{Result, anyhow, ensure};
 
+use super::histories::Histories;
+use super::runs::{Contents, Damage, Run, TWO_LOGS};
 use super::until::Until;
 use crate::cli::Advice;
-
-/// Consecutive entries in a file.
-#[derive(Clone, Debug)]
-struct Run {
-    path: PathBuf,
-    first: LogIndex,
-    last: LogIndex,
-    began: Timestamp,
-    ended: Timestamp,
-}
-
-/// A damaged or incomplete end of a file.
-#[derive(Clone, Debug)]
-struct Damage {
-    /// The last entry that is known to be before it.
-    after: LogIndex,
-    description: String,
-}
 
 /// A part of an archive file that is replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +23,9 @@ pub(super) struct Part {
 /// What is replayed to reach a time.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Parts with all entries, in their order.
+    /// Earlier restores that are repeated first, each with the parts that lead to it.
+    pub(super) restores: Vec<(Vec<Part>, Lineage)>,
+    /// Parts with all further entries, in their order.
     pub(super) parts: Vec<Part>,
     /// Descriptions of damage that may hide later entries.
     pub(super) damaged: Vec<String>,
@@ -52,34 +37,100 @@ pub(super) struct BackupEnd {
     pub(super) cluster: ClusterId,
     pub(super) last: EntryId,
     pub(super) time: Timestamp,
+    pub(super) is_sealed: bool,
 }
 
-/// Finds all entries from a backup up to a time.
+/// Finds all entries from a backup up to a time, along the history of the cluster `follow`.
 ///
 /// # Errors
-/// An archive can't be read, or lacks some of these entries. The error names the possible times.
-pub(super) fn plan(dirs: &[PathBuf], backup: &BackupEnd, until: Until) -> Result<Plan> {
+/// An archive can't be read, or lacks some of these entries; or the history is ambiguous. The error
+/// names the possible times or clusters.
+pub(super) fn plan(dirs: &[PathBuf], backup: &BackupEnd, follow: Option<ClusterId>, until: Until) -> Result<Plan> {
     if let Until::Time(time) = until
         && time < backup.time
     {
         return Err(anyhow!("the backup is from {}, and so later than {}", utc(backup.time), utc(time))
             .context(Advice("choose an earlier backup: an archive only leads forward")));
     }
-    let (mut runs, mut damaged) = (Vec::new(), Vec::new());
-    for dir in dirs {
-        read_archive(dir, backup, &mut runs, &mut damaged)?;
+    let histories = Histories::read(dirs, backup)?;
+    let line = histories.line(follow, until)?;
+    let (mut at, mut restores, mut parts) = (*backup, Vec::new(), Vec::new());
+    let mut contents = read(&histories, &at)?;
+    for lineage in line {
+        let next = BackupEnd { cluster: lineage.cluster, ..at };
+        let next = match lineage.made_by {
+            Branching::Restore => BackupEnd { last: renumbered(lineage), time: lineage.time, ..next },
+            Branching::Recovery => next,
+        };
+        let of_next = read(&histories, &next)?;
+        let (last, time) = handover(lineage, &of_next.runs);
+        if until.timestamp() < time {
+            break;
+        }
+        parts.extend(choose_up_to(last, &contents, &at, lineage)?);
+        (at, contents) = (next, of_next);
+        match lineage.made_by {
+            Branching::Restore => restores.push((std::mem::take(&mut parts), lineage.clone())),
+            Branching::Recovery => (at.last.index, at.time) = (at.last.index.max(last), at.time.max(time)),
+        }
     }
-    choose(&runs, backup, until, &damaged)
+    let rest = choose(&contents.runs, &at, until, &contents.damaged)?;
+    parts.extend(rest.parts);
+    Ok(Plan { restores, parts, damaged: rest.damaged })
 }
 
-/// Chooses runs that follow each other. Where one ends, that of another node may go on.
+/// Reads what a cluster has archived after an entry, and checks that it is one log with that entry.
+fn read(histories: &Histories, from: &BackupEnd) -> Result<Contents> {
+    let contents = Contents::after(from.last.index, histories.files(from.cluster))?;
+    contents.expect_one_log()?;
+    if let Some(run) = contents.runs.iter().find(|run| run.last <= from.last.index && run.ended > from.time) {
+        let path = run.path.display();
+        return Err(anyhow!("{path} has another entry {} than the backup, and a newer one", run.last).context(TWO_LOGS));
+    }
+    Ok(contents)
+}
+
+/// The entry after which the log of a restored cluster begins.
+fn renumbered(lineage: &Lineage) -> EntryId {
+    let anyone = Member { id: NodeId(1), address: String::new() };
+    NewCluster::of(lineage.cluster, anyone, DirectoryId::NONE).with_own_numbers().name_of(lineage.last)
+}
+
+/// The last entry that is taken from the parent's archive, and the time from which on the child's is
+/// used. A recovered cluster has archived the end of its parent's log, too. That copy counts: the parent
+/// may never have committed these entries.
+fn handover(child: &Lineage, runs: &[Run]) -> (LogIndex, Timestamp) {
+    let inherited = runs.iter().filter(|run| run.first <= child.last.index).min_by_key(|run| run.first);
+    inherited.map_or((child.last.index, child.time), |run| (run.first.previous(), run.began))
+}
+
+/// Chooses the entries of a cluster up to `last`, after which its child goes on.
+fn choose_up_to(last: LogIndex, contents: &Contents, from: &BackupEnd, child: &Lineage) -> Result<Vec<Part>> {
+    let (mut parts, mut reached) = (Vec::new(), from.last.index);
+    while reached < last {
+        let run = following(&contents.runs, reached).ok_or_else(|| {
+            let (missing, BackupEnd { cluster, .. }) = (reached.next(), from);
+            anyhow!("entry {missing} of cluster {cluster} is missing, which leads to cluster {}", child.cluster)
+                .context(ADD_ARCHIVES)
+        })?;
+        reached = run.last.min(last);
+        parts.push(Part { path: run.path.clone(), last: reached });
+    }
+    Ok(parts)
+}
+
+/// The run that leads furthest from an entry. Where one ends, that of another node may go on.
+fn following(runs: &[Run], last: LogIndex) -> Option<&Run> {
+    runs.iter().filter(|run| run.first <= last.next() && run.last > last).max_by_key(|run| run.last)
+}
+
+const ADD_ARCHIVES: Advice =
+    Advice("add the archives of the other nodes with further --archive, or use a later backup");
+
+/// Chooses runs that follow each other.
 fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) -> Result<Plan> {
     let (mut plan, mut last, mut ended) = (Plan::default(), backup.last.index, backup.time);
-    let next = |last: LogIndex| {
-        let follows = |run: &&Run| run.first <= last.next() && run.last > last;
-        runs.iter().filter(follows).max_by_key(|run| run.last)
-    };
-    while let Some(run) = next(last) {
+    while let Some(run) = following(runs, last) {
         plan.parts.push(Part { path: run.path.clone(), last: run.last });
         (last, ended) = (run.last, run.ended);
         if until.timestamp() < ended {
@@ -87,7 +138,8 @@ fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) ->
         }
     }
     // Usually a crash has torn the end, and another file has its entries.
-    let damaged = damaged.iter().filter(|damage| next(damage.after).is_none());
+    let damaged = damaged.iter().filter(|damage| following(runs, damage.after.max(backup.last.index)).is_none());
+    let hides_records = damaged.clone().any(|damage| damage.hides_records);
     let damaged: Vec<_> = damaged.map(|damage| damage.description.clone()).collect();
     let reason = if damaged.is_empty() { String::new() } else { format!(" ({})", damaged.join("; ")) };
     let later = runs.iter().filter(|run| run.first > last).min_by_key(|run| run.first);
@@ -100,96 +152,21 @@ fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) ->
             "entries {from} to {to} are missing{reason}, the next one is from {}: {possible}",
             utc(later.began)
         )
-        .context(Advice("add the archives of the other nodes with further --archive, or use a later backup")));
+        .context(ADD_ARCHIVES));
     }
-    if let Until::Time(time) = until {
-        ensure!(
+    match until {
+        Until::Time(time) => ensure!(
             time <= ended,
             "the last archived entry is from {}, before {}{reason}: {possible}. Use `--until latest` for everything",
             utc(ended),
             utc(time)
-        );
-    } else {
-        plan.damaged = damaged;
+        ),
+        Until::Latest if hides_records => {
+            return Err(anyhow!("the entries after {last} can't be read{reason}: {possible}").context(ADD_ARCHIVES));
+        }
+        Until::Latest => plan.damaged = damaged,
     }
     Ok(plan)
-}
-
-/// Adds the entries after a backup that the directory has. Damaged ends of files are noted, since
-/// another file may have their entries.
-fn read_archive(dir: &Path, backup: &BackupEnd, runs: &mut Vec<Run>, damaged: &mut Vec<Damage>) -> Result<()> {
-    let files = archive_files(dir)?;
-    ensure!(!files.is_empty(), "there is no archive in {}: expected the directory of `--archive`", dir.display());
-    let (mut others, before) = (BTreeSet::new(), runs.len());
-    for path in &files {
-        if is_followed_by_needed(path, &files, backup.last.index) {
-            continue;
-        }
-        let of_others = runs.len();
-        match read_file(path, backup, runs) {
-            Ok(cluster) if cluster != backup.cluster => _ = others.insert(cluster),
-            Ok(_) => {}
-            Err(error @ ArchiveError::Damaged { .. }) => {
-                let read = runs[of_others..].last().map(|run| run.last);
-                let before = first_index(path).map(LogIndex::previous);
-                let after = read.into_iter().chain(before).fold(backup.last.index, LogIndex::max);
-                damaged.push(Damage { after, description: error.to_string() });
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    if runs.len() == before && !others.is_empty() {
-        let others: Vec<_> = others.iter().map(ToString::to_string).collect();
-        bail!(
-            "{} has no entries after the backup of cluster {}, only those of {}",
-            dir.display(),
-            backup.cluster,
-            others.join(", ")
-        );
-    }
-    Ok(())
-}
-
-/// Whether the same node's next file begins at the backup or before, so that this file is not needed.
-/// Of files that begin with the same entry, only one has records.
-fn is_followed_by_needed(path: &Path, files: &[PathBuf], backup: LogIndex) -> bool {
-    let Some(own) = first_index(path) else { return false };
-    let of_node = files.iter().filter(|other| other.parent() == path.parent());
-    of_node.filter_map(|other| first_index(other)).any(|first| first > own && first <= backup.next())
-}
-
-/// Adds the runs of a file. Returns its cluster.
-fn read_file(path: &Path, backup: &BackupEnd, runs: &mut Vec<Run>) -> Result<ClusterId, ArchiveError> {
-    let mut file = ArchiveReader::open(path)?;
-    let cluster = file.header().cluster;
-    if cluster != backup.cluster {
-        return Ok(cluster);
-    }
-    let mut current: Option<(ArchivedEntries, ArchivedEntries)> = None;
-    let mut finish = |run: Option<(ArchivedEntries, ArchivedEntries)>| {
-        let Some((first, last)) = run.filter(|(_, last)| last.last() > backup.last.index) else { return };
-        // Entries that can't be decoded are reported when they are replayed.
-        let time = |archived: &ArchivedEntries| archived.times().unwrap_or_default();
-        let (began, ended) = (time(&first).0, time(&last).1);
-        runs.push(Run { path: path.to_owned(), first: first.first, last: last.last(), began, ended });
-    };
-    let ended = loop {
-        match file.next_record() {
-            Ok(Some(next)) => {
-                current = match current.take() {
-                    Some((first, last)) if next.first <= last.last().next() => Some((first, next)),
-                    before => {
-                        finish(before);
-                        Some((next.clone(), next))
-                    }
-                }
-            }
-            Ok(None) => break Ok(cluster),
-            Err(error) => break Err(error),
-        }
-    };
-    finish(current);
-    ended
 }
 
 /// A time of the log, for people. It is exact, so that they can use it for `--until`.
@@ -205,7 +182,8 @@ mod tests {
     use super::*;
 
     const LAST: EntryId = EntryId { term: Term(1), index: LogIndex(10) };
-    const BACKUP: BackupEnd = BackupEnd { cluster: ClusterId([1; 16]), last: LAST, time: Timestamp(10_000) };
+    const BACKUP: BackupEnd =
+        BackupEnd { cluster: ClusterId([1; 16]), last: LAST, time: Timestamp(10_000), is_sealed: false };
 
     /// Runs of entries whose times are their indexes, in seconds.
     fn runs(ranges: &[(u64, u64)]) -> Vec<Run> {
@@ -216,6 +194,7 @@ mod tests {
             last: LogIndex(last),
             began: time(first),
             ended: time(last),
+            end: None,
         };
         ranges.iter().enumerate().map(run).collect()
     }
@@ -254,7 +233,7 @@ mod tests {
         let refusal = chosen(&[(1, 20)], Until::Time(Timestamp(20_001))).expect_err("it is later");
         let expected = "the last archived entry is from 1970-01-01T00:00:20.000Z, before 1970-01-01T00:00:20.001Z";
         assert!(refusal.contains(expected), "{refusal}");
-        let refusal = plan(&[], &BACKUP, Until::Time(Timestamp(9_999))).expect_err("it is earlier");
+        let refusal = plan(&[], &BACKUP, None, Until::Time(Timestamp(9_999))).expect_err("it is earlier");
         assert!(format!("{refusal:#}").contains("the backup is from 1970-01-01T00:00:10.000Z"), "{refusal:#}");
     }
 
@@ -270,7 +249,11 @@ mod tests {
     #[test]
     fn damage_is_named_if_no_other_file_has_the_rest() {
         let damaged = [(20, "replaced"), (60, "last"), (70, "unreadable")];
-        let damaged = damaged.map(|(after, name)| Damage { after: LogIndex(after), description: name.to_owned() });
+        let damaged = damaged.map(|(after, name)| Damage {
+            after: LogIndex(after),
+            hides_records: false,
+            description: name.to_owned(),
+        });
         let runs = runs(&[(1, 20), (21, 60)]);
         let plan = |until| choose(&runs, &BACKUP, until, &damaged);
         assert_eq!(plan(Until::Latest).expect("nothing is known to be missing").damaged, ["last", "unreadable"]);
@@ -280,13 +263,12 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_records_does_not_hide_the_next_one() {
-        // The second one sorts first.
-        let files = ["b-Z-2.entries", "b-Z.entries", "15-Z.entries"].map(|name| Path::new("node-1").join(name));
-        let skipped = |backup| files.clone().map(|path| is_followed_by_needed(&path, &files, LogIndex(backup)));
-        assert_eq!(skipped(10), [false, false, false]);
-        assert_eq!(skipped(20), [true, true, false]);
-        let others = [files[0].clone(), Path::new("node-2").join("c-Z.entries")];
-        assert!(!is_followed_by_needed(&others[0], &others, LogIndex(20)));
+    fn an_unreadable_last_file_is_only_left_out_on_request() {
+        let damaged = [Damage { after: LogIndex(20), hides_records: true, description: "no header".to_owned() }];
+        let plan = |ranges, until| choose(&runs(ranges), &BACKUP, until, &damaged);
+        let refusal = plan(&[(1, 20)], Until::Latest).expect_err("it has later entries");
+        assert!(format!("{refusal:#}").contains("after 20 can't be read (no header)"), "{refusal:#}");
+        plan(&[(1, 20)], Until::Time(Timestamp(20_000))).expect("the time is before it");
+        plan(&[(1, 30)], Until::Latest).expect("another file has them");
     }
 }

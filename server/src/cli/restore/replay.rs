@@ -16,6 +16,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 
 use super::archives::Part;
 use super::next_piece;
+use super::runs::{TWO_LOGS, next_whole_record};
 use crate::cli::Advice;
 
 /// The time that passes with each input, in nanoseconds: enough for any rate limit of snapshots.
@@ -79,8 +80,12 @@ impl Replay {
     fn apply_part(&mut self, Part { path, last }: &Part, until: Timestamp) -> Result<bool> {
         let mut file = ArchiveReader::open(path)?;
         while self.node.log().last().index < *last {
-            let archived = file.next_record()?;
-            let archived = archived.with_context(|| format!("{} was modified during the restore", path.display()))?;
+            let archived = next_whole_record(&mut file)?;
+            let mut archived =
+                archived.with_context(|| format!("{} was modified during the restore", path.display()))?;
+            // Another line of history may branch off inside the record.
+            let wanted = last.next().0.saturating_sub(archived.first.0);
+            archived.committed = archived.committed.min(wanted.try_into().unwrap_or(u32::MAX));
             self.expect_same_log(&archived, path)?;
             if archived.last() <= self.node.log().last().index {
                 continue;
@@ -110,9 +115,7 @@ impl Replay {
             return Ok(());
         }
         Err(anyhow!("{} has another entry {} than the backup or archive before it", path.display(), last.index)
-            .context(Advice(
-                "the cluster has lost archived entries: use a later backup, or only archives without them",
-            )))
+            .context(TWO_LOGS))
     }
 
     /// Writes the present state as a backup.

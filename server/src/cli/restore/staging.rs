@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use amaters_cluster::archive::Lineage;
 use amaters_cluster::durable::data_dir::{RESTORING, lock};
 use amaters_cluster::durable::{create_dir, sync_dir};
 use anyhow::{Context as _, Result, bail};
@@ -17,7 +18,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 const LOCK: &str = "lock";
 
 /// What a restore creates in a data directory.
-const PARTS: [&str; 4] = ["identity", "identity.tmp", "wal", "snapshots"];
+const PARTS: [&str; 5] = ["identity", "identity.tmp", Lineage::FILE, "wal", "snapshots"];
 
 /// A data directory that is being restored. While it has the staging directory, no node starts with
 /// it, and the restore can be repeated.
