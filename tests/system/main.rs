@@ -46,6 +46,7 @@ mod storage;
 mod tls;
 mod transactions;
 mod uneven_memory;
+mod verdicts;
 mod version;
 mod watch;
 mod witness;

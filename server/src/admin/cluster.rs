@@ -27,9 +27,9 @@ use tokio::time::{Instant, timeout};
 use super::authorization::Requester;
 use super::cluster_health::ClusterHealth;
 use super::history::{self, EventView};
-use super::members::MemberView;
+use super::members::{MemberRoleView, MemberView};
 use super::routes::{AdminState, SharedAdminState, StatusSource, error};
-use super::view::StatusView;
+use super::view::{RoleView, StatusView};
 
 /// Timeout for the answer of another node.
 const PATIENCE: Duration = Duration::from_millis(800);
@@ -92,18 +92,56 @@ pub(super) async fn cluster<S: StatusSource>(State(state): SharedAdminState<S>, 
         Ok(known) => known,
         Err(reason) => return error(StatusCode::SERVICE_UNAVAILABLE, &reason),
     };
-    let leader = leader(&nodes).map(|leader| leader.0);
+    let leader = leader_id(&nodes);
     let term = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.term)).max().unwrap_or_default();
     let (verdict, events) = (ClusterHealth::of(&nodes, leader), state.info.history.latest());
     Json(ClusterView { id, now: history::now(), may_order, leader, term, verdict, nodes, events }).into_response()
 }
 
 /// The leader of the latest term that has one, according to the nodes that answered, and its status
-/// if it is one of them.
+/// if it is one of them. Its own word counts: followers notice late that it has stepped down.
 fn leader(nodes: &[NodeView]) -> Option<(u64, Option<&StatusView>)> {
     let statuses = || nodes.iter().filter_map(|node| node.status.as_ref());
-    let (_, leader) = statuses().filter_map(|status| Some((status.term, status.leader?))).max()?;
-    Some((leader, statuses().find(|status| status.id == leader)))
+    let (term, leader) = statuses().filter_map(|status| Some((status.term, status.leader?))).max()?;
+    let own = statuses().find(|status| status.id == leader);
+    own.is_none_or(|own| own.role == RoleView::Leader || own.term < term).then_some((leader, own))
+}
+
+pub(super) fn leader_id(nodes: &[NodeView]) -> Option<u64> {
+    leader(nodes).map(|(id, _)| id)
+}
+
+/// The nodes, according to their own answers: the members that the best informed one knows, and any
+/// other process that has answered and was not removed. `None` without an answer.
+pub(super) fn nodes_of<'a>(answers: impl Iterator<Item = &'a StatusView>) -> Option<Vec<NodeView>> {
+    let own = |status: &StatusView| status.members.iter().find(|member| member.id == status.id).cloned();
+    // A node may have been asked by two names.
+    let process = |status: &StatusView| (status.id, status.cluster_id.clone(), own(status).and_then(|own| own.admin));
+    let mut statuses: Vec<_> = answers.collect();
+    statuses.sort_by_key(|status| process(status));
+    statuses.dedup_by_key(|status| process(status));
+    let knowledge = |it: &&&StatusView| {
+        (it.is_founded(), it.leader.is_some(), it.term, it.role == RoleView::Leader, it.config, it.members.len())
+    };
+    let members = statuses.iter().max_by_key(knowledge)?.members.clone();
+    let view = |member, status: Option<&StatusView>| NodeView {
+        member,
+        last: None,
+        away: status.is_none(),
+        status: status.cloned(),
+        error: None,
+    };
+    let mut nodes = Vec::new();
+    for member in members {
+        let status = statuses.iter().position(|status| status.id == member.id).map(|at| statuses.remove(at));
+        nodes.push(view(member, status));
+    }
+    for status in statuses.into_iter().filter(|status| !status.removed) {
+        let member = MemberView { id: status.id, address: String::new(), admin: None, role: MemberRoleView::Learner };
+        nodes.push(view(member, Some(status)));
+    }
+    add_leader_view(&mut nodes);
+    Some(nodes)
 }
 
 /// Sets `last` and `away` of nodes that did not answer to what the leader knows about them.

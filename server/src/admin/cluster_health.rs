@@ -1,16 +1,24 @@
 //! A summary of a cluster's state: a headline and a sentence.
+//!
+//! It states what the nodes report, and says "probably" where it infers a cause. It points to a command
+//! that gives up data only if nodes report that theirs is gone.
+
+mod conflicts;
+mod no_leader;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::NodeView;
+use super::cluster::{self, NodeView};
 use super::key_fingerprints::differing_keys;
 use super::members::MemberRoleView;
-use super::view::StatusView;
+use super::view::{RoleView, StatusView};
 use super::witness;
 
-/// Time in milliseconds after which a stalled disk of the leader is reported.
+/// Time in milliseconds after which a stalled disk is reported.
 const DISK_PATIENCE_MS: u64 = 1000;
 
 /// A summary of a cluster's state, as reported by `/cluster`.
@@ -34,68 +42,47 @@ pub enum Severity {
     /// Soon: another failure could make the cluster unavailable.
     #[serde(rename = "strained")]
     Degraded,
-    /// Now: the cluster accepts no writes.
+    /// Now: the cluster accepts no writes, or its nodes have several histories.
     #[serde(rename = "broken")]
     Unavailable,
 }
 
 impl ClusterHealth {
+    /// Summarises the answers that a command got from the nodes themselves; `None` if there are none.
+    pub(crate) fn of_answers<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Self> {
+        let nodes = cluster::nodes_of(statuses)?;
+        Some(Self::of(&nodes, cluster::leader_id(&nodes)))
+    }
+
     /// Summarises the status of all nodes.
     pub(super) fn of(nodes: &[NodeView], leader: Option<u64>) -> Self {
         let statuses: Vec<&StatusView> = nodes.iter().filter_map(|node| node.status.as_ref()).collect();
         let away = ids(nodes, |node| node.away);
-        let missing = match away.len() {
+        let mut missing = match away.len() {
             0 => String::new(),
             1 => format!("Node {} does not answer. ", listed(&away, "and")),
             _ => format!("Nodes {} do not answer. ", listed(&away, "and")),
         };
-        let other_keys = other_keys(&statuses, leader);
+        if let Some((headline, detail)) = conflicts::find(&statuses) {
+            return Self::new(Severity::Unavailable, headline.to_owned(), missing + &detail);
+        }
         let Some(leader) = leader else {
-            let awaited: BTreeSet<u64> = statuses.iter().flat_map(|status| status.awaited.iter().copied()).collect();
-            let awaited: Vec<_> = awaited.into_iter().collect();
-            let lost = ids(nodes, |node| !node.away && awaited.contains(&node.member.id));
-            let damaged = ids(nodes, |node| node.status.as_ref().is_some_and(|status| status.read_only.is_some()));
-            let is_new = !statuses.is_empty() && statuses.iter().all(|status| !status.is_founded());
-            let reason = match awaited.len() {
-                _ if other_keys.is_some() => other_keys.unwrap_or_default(),
-                0 if !damaged.is_empty() => {
-                    format!("The journal of node {} is damaged: it only shows what is left.", listed(&damaged, "and"))
-                }
-                0 => "An election is under way.".to_owned(),
-                _ if is_new => format!("The new cluster starts once node {} runs, too.", listed(&awaited, "and")),
-                // All nodes that are needed to elect a leader run, but have lost their data.
-                count if count == lost.len() => format!(
-                    "Node {} lost its disk. No writes are possible until one returns with its old disk: if none \
-                     is left, see `ukehi recover --help`.",
-                    listed(&lost, "and")
-                ),
-                _ => witness::why_no_leader(statuses.iter().copied()).unwrap_or_else(|| {
-                    format!("No writes are possible until node {} returns.", listed(&awaited, "or"))
-                }),
-            };
+            let reason = no_leader::reason(nodes, &statuses);
             return Self::new(Severity::Unavailable, "No leader".to_owned(), missing + &reason);
         };
         let headline = format!("Node {leader} leads");
-        if statuses.iter().any(|status| status.states.no_majority) {
-            let reason = "The states of the nodes differ, and no majority has the same one: nothing is served. The log \
-                          of each node says what to do.";
-            return Self::new(Severity::Unavailable, headline, missing + reason);
+        if away.contains(&leader) {
+            missing += "The others still name it as their leader. ";
         }
-        let full = full(&statuses);
-        let voters = ids(nodes, votes);
-        let full_voters = voters.iter().filter(|id| full.contains(id)).count();
-        if full.contains(&leader) || (full_voters * 2 >= voters.len() && !witness::acts_alone(&statuses, leader)) {
-            let reason = format!(
-                "The disk of node {} is full: no writes are possible until it has space.",
-                listed(&full, "and")
-            );
+        if let Some(reason) = outage(nodes, &statuses, leader) {
             return Self::new(Severity::Unavailable, headline, missing + &reason);
         }
-        let problem = other_keys.or_else(|| strain(nodes, &statuses, leader, !away.is_empty()));
+        let problem = other_keys(&statuses, Some(leader))
+            .or_else(|| of_data(&statuses))
+            .or_else(|| of_members(nodes, &statuses, leader));
         match witness::with_problem(problem, &statuses, leader) {
             Some(reason) => Self::new(Severity::Degraded, headline, missing + &reason),
-            None if nodes.len() == 1 => Self::new(Severity::Healthy, headline, "It is the only node.".to_owned()),
-            None => Self::new(Severity::Healthy, headline, format!("All {} nodes are up.", nodes.len())),
+            None => Self::new(Severity::Healthy, headline, all_up(nodes)),
         }
     }
 
@@ -118,9 +105,32 @@ fn other_keys(statuses: &[&StatusView], leader: Option<u64>) -> Option<String> {
     ))
 }
 
-/// The most important problem of a cluster with a leader.
-fn strain(nodes: &[NodeView], statuses: &[&StatusView], leader: u64, some_away: bool) -> Option<String> {
-    let full = full(statuses);
+/// Why a cluster with a leader accepts no writes.
+fn outage(nodes: &[NodeView], statuses: &[&StatusView], leader: u64) -> Option<String> {
+    if statuses.iter().any(|status| status.states.no_majority) {
+        let reason = "The states of the nodes differ, and no majority has the same one: nothing is served. The log of \
+                      each node says what to do.";
+        return Some(reason.to_owned());
+    }
+    let voters = ids(nodes, votes);
+    let blocks_writes = |failing: &[u64]| {
+        if witness::acts_alone(statuses, leader) {
+            return failing.contains(&leader);
+        }
+        voters.iter().filter(|id| failing.contains(id)).count() * 2 >= voters.len().max(1)
+    };
+    let full = answering(statuses, |status| status.disk_full);
+    if full.contains(&leader) || blocks_writes(&full) {
+        let full = listed(&full, "and");
+        return Some(format!("The disk of node {full} is full: no writes are possible until it has space."));
+    }
+    let stalled = stalled(statuses).filter(|_| blocks_writes(&answering(statuses, is_stalled)));
+    stalled.map(|stalled| format!("{stalled} Writes wait for a majority of the disks."))
+}
+
+/// The most important problem of the nodes' disks and states.
+fn of_data(statuses: &[&StatusView]) -> Option<String> {
+    let full = answering(statuses, |status| status.disk_full);
     if !full.is_empty() {
         return Some(format!("The disk of node {} is full.", listed(&full, "and")));
     }
@@ -129,16 +139,48 @@ fn strain(nodes: &[NodeView], statuses: &[&StatusView], leader: u64, some_away: 
         let names = listed(&differing.into_iter().collect::<Vec<_>>(), "and");
         return Some(format!("The state of node {names} differs from that of the others, and is being replaced."));
     }
-    let waits = statuses.iter().find(|status| status.id == leader).map_or(0, |status| status.disk_waits_ms);
-    if waits > DISK_PATIENCE_MS {
-        return Some(format!("Its disk has been stalled for {} s.", waits / 1000));
+    let keyless = answering(statuses, |status| status.encryption.as_ref().is_some_and(|it| it.missing.is_some()));
+    if !keyless.is_empty() {
+        let names = listed(&keyless, "and");
+        return Some(format!("Node {names} lacks a version of the key: `ukehi key list --admin` shows which."));
     }
-    let read_only = ids(nodes, |node| node.status.as_ref().is_some_and(|status| status.read_only.is_some()));
-    if !read_only.is_empty() {
-        return Some(format!(
+    stalled(statuses).or_else(|| damaged(statuses))
+}
+
+fn is_stalled(status: &StatusView) -> bool {
+    status.disk_waits_ms > DISK_PATIENCE_MS
+}
+
+/// A sentence for each disk that completes no write.
+fn stalled(statuses: &[&StatusView]) -> Option<String> {
+    let sentence = |status: &&StatusView| {
+        format!("The disk of node {} has stored nothing for {} s.", status.id, status.disk_waits_ms / 1000)
+    };
+    let sentences: Vec<_> = statuses.iter().filter(|status| is_stalled(status)).map(sentence).collect();
+    (!sentences.is_empty()).then(|| sentences.join(" "))
+}
+
+fn damaged(statuses: &[&StatusView]) -> Option<String> {
+    let read_only = answering(statuses, |status| status.read_only.is_some());
+    (!read_only.is_empty()).then(|| {
+        format!(
             "The files of node {} are damaged: it serves what is left, and takes no part in the cluster.",
             listed(&read_only, "and")
+        )
+    })
+}
+
+/// The most important problem of the nodes' relation to the leader.
+fn of_members(nodes: &[NodeView], statuses: &[&StatusView], leader: u64) -> Option<String> {
+    if let Some(old) = statuses.iter().find(|status| status.role == RoleView::Leader && status.id != leader) {
+        return Some(format!(
+            "Node {} still acts as the leader of the earlier term {}. If that lasts, it probably has no connection to \
+             the others.",
+            old.id, old.term
         ));
+    }
+    if let Some(outsiders) = outsiders(statuses, leader) {
+        return Some(outsiders);
     }
     let cut_off = cut_off(nodes, statuses, leader);
     if !cut_off.is_empty() {
@@ -148,7 +190,7 @@ fn strain(nodes: &[NodeView], statuses: &[&StatusView], leader: u64, some_away: 
             listed(&cut_off, "and")
         ));
     }
-    if some_away {
+    if nodes.iter().any(|node| node.away) {
         let voters = ids(nodes, votes).len();
         let by_majority = format!("Writes are possible while {} of {voters} nodes are up.", voters / 2 + 1);
         return Some(witness::if_one_is_away(statuses, leader).unwrap_or(by_majority));
@@ -159,20 +201,49 @@ fn strain(nodes: &[NodeView], statuses: &[&StatusView], leader: u64, some_away: 
         .then(|| format!("Node {} lost its disk, and receives all data again.", listed(&returning, "and")))
 }
 
-/// Nodes that answer this node, but count as failed at the leader.
+/// Names nodes that are not among the leader's members, and don't know of a removal.
+fn outsiders(statuses: &[&StatusView], leader: u64) -> Option<String> {
+    let members = &statuses.iter().find(|status| status.id == leader)?.members;
+    let members: Vec<_> = members.iter().map(|member| member.id).collect();
+    let outsiders = answering(statuses, |status| !status.removed && !members.contains(&status.id));
+    (!members.is_empty() && !outsiders.is_empty()).then(|| {
+        format!(
+            "The cluster has {}, and not the running {}. Unless it was just changed, compare their --peer options: a \
+             new node needs --join.",
+            named(&members),
+            named(&outsiders)
+        )
+    })
+}
+
+/// Nodes that answer, but count as failed at the leader, or don't follow it.
 fn cut_off(nodes: &[NodeView], statuses: &[&StatusView], leader: u64) -> Vec<u64> {
-    let peers = statuses.iter().find(|status| status.id == leader).map_or(&[][..], |status| &status.peers);
+    let of_leader = statuses.iter().find(|status| status.id == leader);
+    let peers = of_leader.map_or(&[][..], |status| &status.peers);
     let is_failed = |id: u64| peers.iter().any(|peer| peer.id == id && peer.failed);
-    ids(nodes, |node| !node.away && is_failed(node.member.id))
+    let is_astray = |status: &StatusView| of_leader.is_some() && !status.removed && status.leader != Some(leader);
+    ids(nodes, |node| !node.away && (is_failed(node.member.id) || node.status.as_ref().is_some_and(is_astray)))
+}
+
+/// The summary of a cluster without a known problem.
+fn all_up(nodes: &[NodeView]) -> String {
+    match (nodes.len(), &ids(nodes, |node| node.status.is_none())[..]) {
+        (1, _) => "It is the only node.".to_owned(),
+        (count, []) => format!("All {count} nodes are up."),
+        (count, unread) => {
+            format!("All {count} nodes are up, but the status of {} can't be read from here.", named(unread))
+        }
+    }
 }
 
 fn votes(node: &NodeView) -> bool {
     !matches!(node.member.role, MemberRoleView::Learner | MemberRoleView::Leaving)
 }
 
-/// Nodes whose disk is full.
-fn full(statuses: &[&StatusView]) -> Vec<u64> {
-    statuses.iter().filter(|status| status.disk_full).map(|status| status.id).collect()
+/// The nodes with such a status, each once and in order.
+fn answering(statuses: &[&StatusView], wanted: impl Fn(&StatusView) -> bool) -> Vec<u64> {
+    let ids: BTreeSet<_> = statuses.iter().filter(|status| wanted(status)).map(|status| status.id).collect();
+    ids.into_iter().collect()
 }
 
 fn ids(nodes: &[NodeView], wanted: impl Fn(&NodeView) -> bool) -> Vec<u64> {
@@ -188,122 +259,7 @@ fn listed(ids: &[u64], last: &str) -> String {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::admin::{MemberView, PeerView, RoleView};
-    use crate::cli::nodes::tests::status;
-
-    fn node(id: u64, status: Option<StatusView>) -> NodeView {
-        let member = MemberView { id, address: format!("h{id}:1"), admin: None, role: MemberRoleView::Voter };
-        NodeView { member, last: None, away: status.is_none(), error: None, status }
-    }
-
-    fn failed(id: u64) -> PeerView {
-        PeerView { id, match_index: 0, silent_ms: 9000, suspicion: 9.0, failed: true }
-    }
-
-    #[test]
-    #[expect(clippy::too_many_lines, reason = "a table of situations")]
-    fn the_summary_names_the_leader_and_what_to_do() {
-        let healthy = |id| StatusView { peers: Vec::new(), ..status(id, RoleView::Follower) };
-        let up = |id| node(id, Some(healthy(id)));
-        let with = |id, change: fn(&mut StatusView)| {
-            let mut status = healthy(id);
-            change(&mut status);
-            node(id, Some(status))
-        };
-        let with_key = |id, key| node(id, Some(crate::admin::key_fingerprints::tests::node(id, key)));
-        let returning = |id| {
-            let mut node = up(id);
-            node.member.role = MemberRoleView::Returning;
-            node
-        };
-        for (nodes, leader, mood, said) in [
-            (vec![up(1)], Some(1), Severity::Healthy, "Node 1 leads. It is the only node."),
-            (vec![up(1), up(2), up(3)], Some(1), Severity::Healthy, "Node 1 leads. All 3 nodes are up."),
-            (
-                vec![up(1), node(2, None), up(3)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. Node 2 does not answer. Writes are possible while 2 of 3 nodes are up.",
-            ),
-            (
-                vec![with_key(1, "a"), with_key(2, "a"), with_key(3, "b")],
-                Some(2),
-                Severity::Degraded,
-                "Node 2 leads. Node 3 has another key than node 2: copy the key file of node 2 there, and restart it \
-                 (`ukehi key list --admin` shows fingerprints).",
-            ),
-            (
-                vec![with_key(1, "a"), with_key(2, "b"), with_key(3, "c")],
-                None,
-                Severity::Unavailable,
-                "No leader. Nodes 2 and 3 have another key than node 1: copy the key file of node 1 there, and restart them \
-                 (`ukehi key list --admin` shows fingerprints).",
-            ),
-            (
-                vec![up(1), with(2, |status| status.states.differing = vec![2]), up(3)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. The state of node 2 differs from that of the others, and is being replaced.",
-            ),
-            (
-                vec![with(1, |status| status.states.no_majority = true), up(2)],
-                Some(1),
-                Severity::Unavailable,
-                "Node 1 leads. The states of the nodes differ, and no majority has the same one: nothing is served. The \
-                 log of each node says what to do.",
-            ),
-            (
-                vec![with(1, |status| status.peers = vec![failed(2), failed(3)]), up(2), node(3, None)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. Node 3 does not answer. Node 2 is running, but has no connection to the leader: check the \
-                 network, and the addresses in `ukehi member list`.",
-            ),
-            (
-                vec![up(1), with(2, |status| status.read_only = Some("a checksum".to_owned())), up(3)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. The files of node 2 are damaged: it serves what is left, and takes no part in the cluster.",
-            ),
-            (
-                vec![up(1), with(2, |status| status.disk_full = true), up(3)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. The disk of node 2 is full.",
-            ),
-            (
-                vec![up(1), with(2, |status| status.disk_full = true), with(3, |status| status.disk_full = true)],
-                Some(1),
-                Severity::Unavailable,
-                "Node 1 leads. The disk of node 2 and 3 is full: no writes are possible until it has space.",
-            ),
-            (
-                vec![up(1), returning(2)],
-                Some(1),
-                Severity::Degraded,
-                "Node 1 leads. Node 2 lost its disk, and receives all data again.",
-            ),
-            (
-                vec![with(1, |status| status.awaited = vec![2, 3]), node(2, None), node(3, None)],
-                None,
-                Severity::Unavailable,
-                "No leader. Nodes 2 and 3 do not answer. No writes are possible until node 2 or 3 returns.",
-            ),
-            (
-                vec![with(1, |status| status.awaited = vec![2]), up(2)],
-                None,
-                Severity::Unavailable,
-                "No leader. Node 2 lost its disk. No writes are possible until one returns with its old disk: if none \
-                 is left, see `ukehi recover --help`.",
-            ),
-            (vec![up(1), up(2), up(3)], None, Severity::Unavailable, "No leader. An election is under way."),
-        ] {
-            let verdict = ClusterHealth::of(&nodes, leader);
-            assert_eq!(format!("{}. {}", verdict.headline, verdict.detail), said);
-            assert_eq!(verdict.severity, mood, "{said}");
-        }
-    }
+/// Formats `node 1`, or `nodes 1 and 2`.
+fn named(ids: &[u64]) -> String {
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, listed(ids, "and"))
 }

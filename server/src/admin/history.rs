@@ -161,7 +161,9 @@ impl fmt::Display for RecentEvent {
             Self::Left { node } => write!(f, "Node {node} was removed"),
             Self::DiskLost { node } => write!(f, "Node {node} lost its disk, and receives all data again"),
             Self::DiskReplaced { node: Some(node) } => write!(f, "Node {node} has received all data, and votes again"),
-            Self::DiskReplaced { node: None } => write!(f, "A node lost its disk, and has received all data again"),
+            Self::DiskReplaced { node: None } => {
+                write!(f, "The configuration was renewed with the same members: probably a disk was replaced")
+            }
             Self::DiskFull { node } => write!(f, "The disk of node {node} is full"),
             Self::DiskHasSpace { node } => write!(f, "The disk of node {node} has space again"),
             Self::StateDiffered { node } => {

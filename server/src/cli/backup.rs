@@ -22,7 +22,7 @@ use new_file::NewFile;
 
 use super::Advice;
 use super::credentials;
-use super::nodes::{in_words, reason};
+use super::nodes::{ask_all, in_words, reason, statuses};
 use super::options::{AccessArgs, path};
 use crate::admin::{SnapshotView, StatusView};
 use amaters_cluster::durable::sync_dir;
@@ -38,6 +38,9 @@ const PART_LIMIT: u64 = 4 << 20;
 
 /// Time limit for taking a snapshot.
 const PATIENCE: Duration = Duration::from_secs(3600);
+
+/// Time limit for a node to apply the writes that were committed before the backup began.
+const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// Interval at which the node is asked whether the snapshot is complete.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -180,20 +183,27 @@ impl<'a> BackupSource<'a> {
         credentials::url(self.admin, path)
     }
 
-    /// The last index that the node has applied. Fails if its state may be stale.
+    /// The last index that the node has applied, once it has all that any node knows to be committed.
+    /// Fails if its state may be stale.
     fn applied(&self) -> Result<u64> {
-        let status = self.status()?;
-        let why = match () {
-            () if status.removed => "was removed from its cluster",
-            () if status.returning => "lost its disk, and is receiving its data from the others",
-            () if status.leader.is_none() => "has no leader",
-            () => return Ok(status.applied),
+        let (mut status, begun) = (self.status()?, Instant::now());
+        let answers = ask_all(&[self.admin.to_owned()]);
+        let of_cluster = statuses(&answers).filter(|(_, other)| other.cluster_id == status.cluster_id);
+        let committed = of_cluster.map(|(_, other)| other.commit).max().unwrap_or_default();
+        let why = loop {
+            match () {
+                () if status.removed => break "was removed from its cluster",
+                () if status.returning => break "lost its disk, and is receiving its data from the others",
+                () if status.leader.is_none() => break "has no leader",
+                () if status.states.differing.contains(&status.id) => break "has another state than the majority",
+                () if status.applied >= committed => return Ok(status.applied),
+                () if begun.elapsed() > CATCH_UP => break "is behind the others",
+                () => sleep(PAUSE),
+            }
+            status = self.status()?;
         };
-        bail!(
-            "the node at {} {why}, so its state may be stale: back up another node. If the majority is lost, \
-             `ukehi recover` creates a new cluster from one node",
-            self.admin
-        )
+        Err(anyhow!("the node at {} {why}, so its state may be stale", self.admin)
+            .context(Advice("back up another node; `ukehi status` shows the state of each")))
     }
 
     /// Takes a snapshot that contains at least everything that the node has applied.
@@ -234,7 +244,7 @@ impl<'a> BackupSource<'a> {
                 }
                 _ => {
                     bail!(
-                        "the node at {} took no snapshot: {}",
+                        "the node at {} provides no snapshot: {}",
                         self.admin,
                         reason(&body).unwrap_or_else(|| format!("it answered {code}"))
                     )

@@ -15,7 +15,7 @@ use ureq::Agent;
 use super::Advice;
 use super::credentials::without_trailing_comma;
 pub(super) use super::credentials::{agent, url};
-use crate::admin::{ClusterView, StatusView};
+use crate::admin::{ClusterHealth, ClusterView, StatusView};
 
 /// Timeout for a node's status.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -218,10 +218,16 @@ fn lack_of_majority(answers: &[NodeAnswer]) -> Option<anyhow::Error> {
         }
         awaited.extend(&status.awaited);
     }
+    // A recovery is no remedy for nodes that run, nor for those without data.
+    let all = || statuses(answers).map(|(_, status)| status);
+    if all().any(|status| awaited.contains(&status.id)) || !awaited.is_empty() && !all().any(StatusView::is_founded) {
+        let verdict = ClusterHealth::of_answers(all())?;
+        return Some(anyhow!("the cluster has no majority, and no leader. {}", verdict.detail));
+    }
     let names: Vec<_> = awaited.iter().map(ToString::to_string).collect();
     let advice = Advice(
-        "start one of them with its disk. If they are permanently lost, create a new cluster from the remaining data: `ukehi \
-         recover --help`",
+        "check whether they run and can be reached, and start them with their disks. Only if these are lost for good, \
+         see `ukehi recover --help`",
     );
     let witness = crate::admin::witness::why_no_leader(statuses(answers).map(|(_, status)| status));
     if let Some(reason) = witness.filter(|_| !names.is_empty()) {
@@ -466,6 +472,14 @@ pub(crate) mod tests {
         }
         let leader = leader_of(with(answer("a:1", status(1, RoleView::Leader)))).expect("it answers");
         assert_eq!(leader.admin, "a:1");
+    }
+
+    #[test]
+    fn nodes_that_run_are_not_given_up() {
+        let waits = |id, other| StatusView { leader: None, awaited: vec![other], ..status(id, RoleView::PreCandidate) };
+        let none = leader_of(vec![answer("a:1", waits(1, 2)), answer("b:2", waits(2, 1))]).expect_err("they are apart");
+        let said = format!("{:#}", none.reason);
+        assert!(said.contains("probably the network") && !said.contains("recover"), "{said}");
     }
 
     #[test]

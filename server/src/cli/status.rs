@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use comfy_table::{CellAlignment, Table, presets};
 
-use super::nodes::{NodeAnswer, NodeOutcome, ask_all, cluster_of, of_one_cluster, statuses};
+use super::nodes::{NodeAnswer, NodeOutcome, ask_all, of_one_cluster, statuses};
 use super::wait_notice::with_wait_notice;
 use crate::admin::witness::witness_lines;
-use crate::admin::{ClusterView, RoleView, Severity, StatusView};
+use crate::admin::{ClusterHealth, RoleView, Severity, StatusView};
 
 /// Queries all admin addresses concurrently, and prints a table, or a JSON array with `json`.
 /// Succeeds if all nodes answer and belong to the same cluster, which has no problem.
@@ -16,28 +16,20 @@ use crate::admin::{ClusterView, RoleView, Severity, StatusView};
 /// The nodes belong to different clusters, or the answers can't be encoded.
 pub fn run(admin: &[String], json: bool) -> anyhow::Result<ExitCode> {
     let answers = with_wait_notice(&format!("an answer from each of {}", admin.join(", ")), || ask_all(admin));
-    let answered: Vec<_> = statuses(&answers).map(|(admin, _)| admin.to_owned()).collect();
-    // `None` if no node answers, or if all are of earlier versions, which do not have `/cluster`.
-    let cluster = cluster_of(&answered).ok();
-    let answered_ids: Vec<_> = statuses(&answers).map(|(_, status)| status.id).collect();
+    // From the same answers as the table, so that the two can't contradict each other.
+    let verdict = ClusterHealth::of_answers(statuses(&answers).map(|(_, status)| status));
     if json {
         println!("{}", serde_json::to_string_pretty(&answers)?);
     } else {
         println!("{}", table(&answers));
-        cluster.iter().for_each(|ClusterView { verdict, .. }| println!("{}. {}", verdict.headline, verdict.detail));
-        let summary = cluster.as_ref().map_or("", |cluster| &cluster.verdict.detail);
+        verdict.iter().for_each(|verdict| println!("{}. {}", verdict.headline, verdict.detail));
+        let summary = verdict.as_ref().map_or("", |verdict| &verdict.detail);
         witness_lines(statuses(&answers).map(|(_, status)| status), summary).iter().for_each(|line| println!("{line}"));
         warnings(&answers).chain(peer_warnings(&answers)).for_each(|warning| println!("{warning}"));
     }
     of_one_cluster(&answers)?;
-    let is_healthy = cluster.is_none_or(|cluster| match cluster.verdict.severity {
-        Severity::Healthy => true,
-        // A node that counts as down, but has answered this command, is no problem: the other nodes
-        // just can't reach its admin port.
-        Severity::Degraded => cluster.nodes.iter().any(|node| node.away && answered_ids.contains(&node.member.id)),
-        Severity::Unavailable => false,
-    });
-    Ok(if answered.len() == answers.len() && is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_healthy = verdict.is_some_and(|verdict| verdict.severity == Severity::Healthy);
+    Ok(if statuses(&answers).count() == answers.len() && is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// The difference between a node's clock and the log's time from which on it is reported, in

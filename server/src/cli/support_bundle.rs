@@ -11,10 +11,11 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::nodes::{NodeAnswer, agent, ask_all, get, in_words, some_answered, url};
+use super::nodes::{NodeAnswer, agent, ask_all, get, in_words, some_answered, statuses, url};
 use super::options::{AccessArgs, path};
 use super::wait_notice::with_wait_notice;
 use super::{credentials, keep_files_private};
+use crate::admin::ClusterHealth;
 
 /// Timeout for an answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -77,6 +78,7 @@ fn collect(admin: &[String]) -> Result<Value> {
         "version": env!("CARGO_PKG_VERSION"),
         "git_commit": crate::version::COMMIT,
         "system": operating_system(),
+        "verdict": ClusterHealth::of_answers(statuses(&answers).map(|(_, status)| status)),
         "nodes": nodes,
     }))
 }
