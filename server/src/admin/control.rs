@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::encryption::RotateRequest;
-use super::routes::{AdminState, CHANGE, StatusSource, error, named};
+use super::routes::{AdminState, CHANGE, StatusSource, UNKNOWN_OUTCOME, error, named, unconfirmed};
 use super::view::StatusView;
 use amaters_cluster::error::RaftError;
 use amaters_cluster::snapshot::SnapshotStoreError;
@@ -69,7 +69,7 @@ pub(super) async fn rotate_key<S: StatusSource>(
     }
     match state.source.status().await {
         Ok(status) => Json(StatusView::new(&status, &state.info).encryption).into_response(),
-        Err(reason) => error(StatusCode::SERVICE_UNAVAILABLE, &reason.to_string()),
+        Err(reason) => unconfirmed(&reason.to_string()),
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn take_snapshot<S: StatusSource>(State(state): State<Arc<Admin
     }
     match state.source.status().await {
         Ok(status) => Json(StatusView::new(&status, &state.info).snapshot).into_response(),
-        Err(reason) => error(StatusCode::SERVICE_UNAVAILABLE, &reason.to_string()),
+        Err(reason) => unconfirmed(&reason.to_string()),
     }
 }
 
@@ -122,8 +122,10 @@ fn refuse(reason: &RaftError) -> Response {
                 .into_response()
         }
         RaftError::ShuttingDown | RaftError::NodeFailed { .. } | RaftError::UnknownOutcome { .. } => {
-            error(StatusCode::SERVICE_UNAVAILABLE, &reason.to_string())
+            unconfirmed(&reason.to_string())
         }
+        // The successor may still win its election.
+        RaftError::TransferFailed => named(StatusCode::CONFLICT, reason, UNKNOWN_OUTCOME),
         RaftError::KeyNotHeld => named(StatusCode::CONFLICT, reason, "key-not-held"),
         RaftError::KeysBeingRead => named(StatusCode::CONFLICT, reason, "keys-being-read"),
         RaftError::NotReady => named(StatusCode::CONFLICT, reason, "not-ready"),

@@ -22,7 +22,8 @@
 //!
 //! A rejected change gets 409 and the reason, or 421 if it must be sent to another node, the
 //! `leader`, if known. If the node does not answer, the response is 503 with the reason; `/metrics`
-//! then has `amaters_cluster_up 0` and omits the node's metrics. Unknown paths get 404, other
+//! then has `amaters_cluster_up 0` and omits the node's metrics. An error with `"reason":
+//! "unknown-outcome"` is no refusal: the change may have been made, or may still be. Unknown paths get 404, other
 //! methods 405, and invalid bodies 400 or 422, with `{"error": …}`.
 //!
 //! # Authorization
@@ -98,6 +99,7 @@ pub use key_fingerprints::KeyFingerprints;
 pub use load::{ClusterLoadView, LoadSample, LoadView};
 pub use members::{AddressView, ChangeRequest, MemberRoleView, MemberView, MembersView};
 pub use routes::StatusSource;
+pub(crate) use routes::UNKNOWN_OUTCOME;
 pub(crate) use view::memory_for;
 pub use view::{CertificateView, NodeInfo, PeerView, RoleView, SnapshotView, StatesView, StatusView};
 pub use witness::WitnessView;

@@ -44,6 +44,9 @@ const ANSWER: Duration = Duration::from_secs(1);
 /// request.
 pub(crate) const CHANGE: Duration = Duration::from_secs(8);
 
+/// The `reason` of an error after which a change may or may not be made.
+pub(crate) const UNKNOWN_OUTCOME: &str = "unknown-outcome";
+
 /// Maximum size of a request's body, in bytes.
 const BODY_BYTES: usize = 64 << 10;
 
@@ -241,7 +244,10 @@ async fn change_members<S: StatusSource>(State(state): SharedAdminState<S>, requ
         return error(StatusCode::BAD_REQUEST, &find_wrong_port);
     }
     match timeout(CHANGE, state.source.change_membership(wanted.into())).await {
-        Ok(Ok(())) => members(State(state)).await,
+        Ok(Ok(())) => match state.status().await {
+            Ok(status) => Json(MembersView::new(&status, &state.info)).into_response(),
+            Err(reason) => unconfirmed(&reason),
+        },
         Ok(Err(reason)) => refused(&reason),
         Err(_) => (StatusCode::ACCEPTED, Json(json!({ "under_way": true }))).into_response(),
     }
@@ -260,8 +266,16 @@ fn refused(reason: &RaftError) -> Response {
         RaftError::NotCaughtUp => named(StatusCode::BAD_REQUEST, reason, "not-caught-up"),
         RaftError::NoMajority => named(StatusCode::BAD_REQUEST, reason, "no-majority"),
         RaftError::ChangeUnderWay => named(StatusCode::SERVICE_UNAVAILABLE, reason, "change-under-way"),
-        _ => error(StatusCode::SERVICE_UNAVAILABLE, &reason.to_string()),
+        _ if reason.is_retryable() || matches!(reason, RaftError::TransferUnderWay) => {
+            named(StatusCode::SERVICE_UNAVAILABLE, reason, "not-now")
+        }
+        _ => unconfirmed(&reason.to_string()),
     }
+}
+
+/// The response if the node can't tell what has become of a change.
+pub(super) fn unconfirmed(reason: &str) -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "error": reason, "reason": UNKNOWN_OUTCOME }))).into_response()
 }
 
 /// Liveness: whether the node's loop answers.

@@ -81,6 +81,8 @@ impl StatusSource for StubNode {
         match (self, change) {
             (Self::Ends, _) => Err(RaftError::NotLeader { leader: Some(NodeId(2)) }),
             (_, MembershipChange::Remove(NodeId(3))) => Ok(()),
+            (_, MembershipChange::Remove(NodeId(1))) => Err(RaftError::UnknownOutcome { waited_ms: 300 }),
+            (_, MembershipChange::Remove(NodeId(2))) => Err(RaftError::NotReady),
             (_, MembershipChange::Remove(_)) => Err(RaftError::NotMember),
             _ => Err(RaftError::ChangeUnderWay),
         }
@@ -360,6 +362,11 @@ async fn the_leader_lists_and_changes_members() {
              {length}\r\nconnection: close\r\n\r\n{body}"
         )
     };
+    for (id, reason) in [(1, "unknown-outcome"), (2, "not-now")] {
+        let answer =
+            admin.send(post(&format!(r#"{{"change":"remove","id":{id}}}"#), "application/json").as_bytes()).await;
+        assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains(reason), "{answer}");
+    }
     for (body, kind, code) in [
         (r#"{"change":"remove","id":3}"#, "application/json", 200),
         (r#"{"change":"remove","id":9}"#, "application/json", 400),

@@ -6,7 +6,7 @@ use amaters_cluster_core::ClusterId;
 use anyhow::{Context as _, Result, anyhow};
 
 use super::Advice;
-use super::member::{ChangeInProgress, members};
+use super::member::{ChangeInProgress, UnknownOutcome, members};
 use super::nodes::{ask_all, statuses};
 use super::status::peer_warnings;
 use crate::admin::{ChangeRequest, MemberRoleView, MemberView};
@@ -57,6 +57,9 @@ impl JoiningNode {
         let request = ChangeRequest::Add { id: self.id, address: self.address.clone() };
         match ChangeInProgress::new(&self.admin, &request).carry_out(votes) {
             // The node's own log is authoritative, since the queried nodes may have been removed.
+            Err(doubt) if doubt.is::<UnknownOutcome>() && !votes() => {
+                Err(doubt.context("it is not known whether this node was added to the cluster"))
+            }
             Err(refusal) if !votes() => Err(refusal.context("this node was not added to the cluster")),
             _ => {
                 tracing::info!("this node is a member of the cluster");

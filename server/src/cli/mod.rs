@@ -32,6 +32,7 @@ pub mod member;
 pub(crate) mod nodes;
 mod offline_keys;
 pub mod options;
+mod orders;
 mod recover;
 mod remedies;
 pub mod restore;
@@ -326,6 +327,7 @@ mod tests {
             "ukehi snapshot create --admin 127.0.0.1:8091",
             "ukehi backup --to f --admin 127.0.0.1:8091",
             "ukehi restore --from f --data-dir d --cluster new --id 4 --advertise host:7104",
+            "ukehi restore --from f --data-dir d --archive a --follow 0123456789abcdef0123456789abcdef",
             "ukehi recover d --key-file f --yes",
             "ukehi key generate --out f",
             "ukehi key add-version --key-file f",
@@ -358,6 +360,7 @@ mod tests {
             "ukehi bench --target x",
             "ukehi wal",
             "ukehi restore --from f --data-dir d --cluster x/y",
+            "ukehi restore --from f --data-dir d --archive a --follow newest",
         ] {
             assert_eq!(Cli::try_parse_from(line.split_whitespace()).expect_err(line).exit_code(), 2, "{line}");
         }

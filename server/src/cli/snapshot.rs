@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use amaters_cluster_core::snapshot::{FrameChecker, SnapshotOrigin};
 use amaters_cluster_core::{
@@ -11,13 +10,14 @@ use amaters_cluster_core::{
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Subcommand;
 use comfy_table::{CellAlignment, Table, presets};
+use serde_json::json;
 
 use super::Advice;
 use super::credentials;
 use super::key::KeySource;
-use super::nodes::{in_words, reason};
 use super::offline_keys::{OfflineKeys, has_files, not_found, offline_config};
 use super::options::{AccessArgs, cluster_name};
+use super::orders::{self, Outcome};
 use super::wait_notice::with_wait_notice;
 use crate::admin::SnapshotView;
 use amaters_cluster::durable::data_dir::identity_of;
@@ -28,9 +28,6 @@ mod inspect;
 
 /// Amount of a file that is read at once.
 const PIECE_BYTES: usize = 1 << 20;
-
-/// Timeout for the node's answer, which takes up to 8 s.
-const ANSWER: Duration = Duration::from_secs(12);
 
 /// Commands for snapshots.
 #[derive(Debug, Subcommand)]
@@ -286,22 +283,18 @@ fn create_all(admin: &[String], access: &AccessArgs) -> Result<ExitCode> {
 
 /// Returns the outcome in words.
 fn create(admin: &str) -> Result<String> {
-    let ask = || credentials::agent(ANSWER).post(credentials::url(admin, "snapshots")).send_empty();
-    let request = with_wait_notice("the node to write the snapshot", ask);
-    let mut response = request.map_err(|error| anyhow!("the node at {admin}: {}", in_words(&error)))?;
-    let code = response.status();
-    let body =
-        response.body_mut().read_to_string().map_err(|error| anyhow!("the node at {admin}: {}", in_words(&error)))?;
-    if code.as_u16() == 202 {
-        return Ok("a snapshot is being taken: `ukehi status --json` tells when it is durable".to_owned());
-    }
-    if !code.is_success() {
-        bail!(
-            "the node at {admin} took no snapshot: {}",
-            reason(&body).unwrap_or_else(|| format!("it answered {code}"))
-        );
-    }
-    Ok(match serde_json::from_str(&body).context("the answer does not describe a snapshot")? {
+    let ask = || orders::send(admin, "snapshots", &json!({}));
+    let answer = match with_wait_notice("the node to write the snapshot", ask) {
+        Outcome::Done(answer) => answer,
+        Outcome::UnderWay => {
+            return Ok("a snapshot is being taken: `ukehi status --json` tells when it is durable".to_owned());
+        }
+        Outcome::Refused(refusal) | Outcome::NotNow(refusal) => {
+            bail!("the node at {admin} took no snapshot: {}", refusal.error)
+        }
+        Outcome::Unknown(doubt) => bail!("the node at {admin} may or may not have taken a snapshot: {doubt}"),
+    };
+    Ok(match serde_json::from_value(answer).context("the answer does not describe a snapshot")? {
         Some(SnapshotView { index, term, bytes }) => {
             format!("snapshot up to entry {index} of term {term}: {bytes} bytes")
         }

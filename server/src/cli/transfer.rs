@@ -1,22 +1,28 @@
 //! `ukehi transfer`: transfers leadership to another node.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use serde_json::{Value, json};
+use anyhow::{Result, anyhow, bail};
+use serde_json::json;
 
-use super::nodes::{agent, find_leader, in_words, reason, url};
+use super::Advice;
+use super::nodes::find_leader;
+use super::orders::{self, Outcome};
 use super::wait_notice::with_wait_notice;
 
-/// Timeout for the leader's answer. The leader itself gives up after an election timeout.
-const ANSWER: Duration = Duration::from_secs(12);
+/// Time for which a successor is awaited after the leader has given no definite answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Interval at which the leader is looked up.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Finds the leader through these admin addresses, and makes it transfer leadership to a node, or
 /// to the one with the most complete log.
 ///
 /// # Errors
-/// There is no leader, its admin address is unknown, or the transfer failed.
+/// There is no leader, its admin address is unknown, or the transfer failed or was not confirmed.
 pub fn run(admin: &[String], to: Option<u64>) -> Result<ExitCode> {
     let found = with_wait_notice("an answer from the leader", || find_leader(admin))?;
     let (leader, address) = (found.status.id, found.admin);
@@ -24,22 +30,57 @@ pub fn run(admin: &[String], to: Option<u64>) -> Result<ExitCode> {
         println!("node {leader} leads already");
         return Ok(ExitCode::SUCCESS);
     }
-    let body = to.map_or_else(|| json!({}), |to| json!({ "to": to }));
-    let what = format!("another node to replace node {leader} as leader");
-    let request = with_wait_notice(&what, || agent(ANSWER).post(url(&address, "transfer")).send_json(body));
-    let mut response = request.map_err(|error| anyhow!("node {leader} at {address}: {}", in_words(&error)))?;
-    let code = response.status();
-    let body = response
-        .body_mut()
-        .read_to_string()
-        .map_err(|error| anyhow!("node {leader} at {address}: {}", in_words(&error)))?;
-    if !code.is_success() {
-        bail!(
-            "node {leader} did not transfer leadership: {}",
-            reason(&body).unwrap_or_else(|| format!("it answered {code}"))
-        );
-    }
-    let new: Value = serde_json::from_str(&body).context("the answer is not valid JSON")?;
-    println!("node {} has replaced node {leader} as leader", new["leader"]);
+    let is_successor = |new: &u64| to.map_or(![0, leader].contains(new), |to| to == *new);
+    let transfer = || {
+        let doubt = match orders::send(&address, "transfer", &json!({ "to": to })) {
+            Outcome::Done(answer) => match to.or_else(|| answer["leader"].as_u64().filter(is_successor)) {
+                Some(new) => return Ok(new),
+                None => "it did not name its successor".to_owned(),
+            },
+            Outcome::Refused(refusal) | Outcome::NotNow(refusal) => {
+                bail!("node {leader} did not transfer leadership: {}", refusal.error)
+            }
+            Outcome::UnderWay => "it is under way".to_owned(),
+            Outcome::Unknown(doubt) => doubt,
+        };
+        await_leader(admin, is_successor).ok_or_else(|| {
+            anyhow!("node {leader} at {address} did not confirm the transfer, which may still happen: {doubt}")
+                .context(Advice("`ukehi status` shows the leader"))
+        })
+    };
+    let new = with_wait_notice(&format!("another node to replace node {leader} as leader"), transfer)?;
+    println!("node {new} has replaced node {leader} as leader");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Waits a while for such a leader.
+fn await_leader(admin: &[String], is_wanted: impl Fn(&u64) -> bool) -> Option<u64> {
+    let begun = Instant::now();
+    loop {
+        let leader = find_leader(admin).ok().map(|leader| leader.status.id).filter(&is_wanted);
+        if leader.is_some() || begun.elapsed() >= PATIENCE {
+            return leader;
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::{RoleView, StatusView};
+    use crate::cli::nodes::tests::{answering, status};
+
+    #[test]
+    fn a_transfer_without_a_definite_answer_is_looked_up() {
+        let leads = |id| {
+            let status = StatusView { leader: Some(id), ..status(id, RoleView::Leader) };
+            ("200 OK", serde_json::to_string(&status).expect("a status is JSON"))
+        };
+        let late = ("409 Conflict", r#"{"error":"not in time","reason":"unknown-outcome"}"#.to_owned());
+        run(&[answering(vec![leads(1), late, leads(2)])], Some(2)).expect("node 2 leads");
+        let refused = ("409 Conflict", r#"{"error":"it is silent"}"#.to_owned());
+        let error = run(&[answering(vec![leads(1), refused])], Some(2)).expect_err("it is refused");
+        assert_eq!(error.to_string(), "node 1 did not transfer leadership: it is silent");
+    }
 }

@@ -50,13 +50,22 @@ function showNodes(cluster) {
     const { item, name, bar, note, transfer, remove } = items.get(node.id);
     const leads = node.id === leader;
     item.className = node.away ? 'away' : leads ? 'leads' : '';
-    name.textContent = `${leads ? 'leads' : node.away ? 'does not answer' : node.role === 'voter' ? 'follows' : node.role}, ${node.address}`;
+    name.textContent = `${describeRole(node, leader)}, ${node.address}`;
     const end = ends.get(node.id);
     bar.style.width = end === undefined ? 0 : `${100 * (1 - (top - end) / span)}%`;
     note.textContent = describeNode(node, top);
     transfer.hidden = !cluster.may_order || leader !== cluster.id || leads || node.away || node.role !== 'voter';
     remove.hidden = !cluster.may_order || leader !== cluster.id || nodes.length === 1;
   }
+}
+
+/** A node's own word counts. Without it, the leader's does. */
+function describeRole({ id, role, away, status }, leader) {
+  if (away) return 'does not answer';
+  if (id === leader) return 'leads';
+  if (role !== 'voter') return role;
+  if (status?.role === 'leader') return `leads term ${status.term}`;
+  return leader !== null && (!status || status.leader === leader) ? 'follows' : 'follows no leader';
 }
 
 function describeNode({ status, error, away }, top) {
@@ -261,8 +270,10 @@ async function post(path, body, done) {
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify(body),
     });
-    const { error } = await answer.json();
-    $('answer').textContent = answer.ok ? (answer.status === 202 ? 'In progress.' : done) : `Refused: ${error}`;
+    const { error, reason } = (await answer.json()) ?? {};
+    const isUnknown = reason === 'unknown-outcome' || (answer.status >= 500 && !reason);
+    const failed = isUnknown ? `Not confirmed: ${error}. The request may be carried out.` : `Refused: ${error}`;
+    $('answer').textContent = answer.ok ? (answer.status === 202 ? 'In progress.' : done) : failed;
   } catch (error) {
     $('answer').textContent = `No answer: ${error.message}. The request may have been carried out.`;
   }

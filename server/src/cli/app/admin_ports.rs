@@ -1,6 +1,5 @@
 //! Requests about apps, at whichever node answers.
 
-use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,6 +13,7 @@ use ureq::http::StatusCode;
 
 use crate::cli::Advice;
 use crate::cli::nodes::{agent, ask_all, failures, in_words, of_one_cluster, reason, some_answered, statuses, url};
+use crate::cli::orders::was_not_sent;
 
 /// Time limit of a request: more than a node's own.
 const REQUEST: Duration = Duration::from_secs(12);
@@ -96,8 +96,8 @@ impl AdminPorts {
                 Ok(body) => return parse(&body),
                 Err(Failure::Final(reason)) => return Err(anyhow!(reason)),
                 Err(Failure::Uncertain(reason)) if !may_repeat => {
-                    let advice = Advice("the change may have been made: check `ukehi app list`");
-                    return Err(anyhow!("{address}: {reason}").context(advice));
+                    let advice = Advice("check `ukehi app list`");
+                    return Err(anyhow!("the change may have been made: {address}: {reason}").context(advice));
                 }
                 Err(Failure::Passing(reason) | Failure::Uncertain(reason)) => reason,
             };
@@ -116,9 +116,8 @@ fn send(agent: &Agent, address: &str, path: &str, body: Option<(&str, &[u8])>) -
         None => agent.get(url(address, path)).call(),
         Some((kind, body)) => agent.post(url(address, path)).content_type(kind).send(body),
     };
-    let unanswered = |error: ureq::Error| match &error {
-        ureq::Error::Io(cause) if cause.kind() == ErrorKind::ConnectionRefused => Failure::Passing(in_words(&error)),
-        _ => Failure::Uncertain(in_words(&error)),
+    let unanswered = |error: ureq::Error| {
+        if was_not_sent(&error) { Failure::Passing(in_words(&error)) } else { Failure::Uncertain(in_words(&error)) }
     };
     let mut response = sent.map_err(unanswered)?;
     let text = response.body_mut().with_config().limit(ANSWER_BYTES).read_to_string().map_err(unanswered)?;
@@ -127,7 +126,7 @@ fn send(agent: &Agent, address: &str, path: &str, body: Option<(&str, &[u8])>) -
     match code {
         StatusCode::OK => Ok(text),
         StatusCode::SERVICE_UNAVAILABLE | StatusCode::NOT_IMPLEMENTED => Err(Failure::Passing(reason())),
-        StatusCode::GATEWAY_TIMEOUT => Err(Failure::Uncertain(reason())),
+        _ if code.is_server_error() => Err(Failure::Uncertain(reason())),
         StatusCode::NOT_FOUND if path == "apps" => Err(Failure::Final(format!("{address} has no apps: upgrade it"))),
         _ => Err(Failure::Final(reason())),
     }

@@ -1,20 +1,18 @@
 //! Keys of a running cluster: their versions on each node, and key rotation.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use comfy_table::{CellAlignment, Table, presets};
-use ureq::http::StatusCode;
 
 use crate::admin::{EncryptionView, RotateRequest, StatusView};
 use crate::cli::Advice;
-use crate::cli::nodes::{NodeAnswer, NodeOutcome, agent, ask_all, find_leader, in_words, reason, url};
+use crate::cli::nodes::{LeaderStatus, NodeAnswer, NodeOutcome, ask_all, find_leader};
+use crate::cli::orders::{self, Outcome, Refusal};
 use crate::cli::wait_notice::with_wait_notice;
-
-/// Timeout for the leader's answer, which takes up to 8 s.
-const ANSWER: Duration = Duration::from_secs(12);
 
 /// Time limit for a rotation in progress, and for nodes to reload their keys: a key command may
 /// take 10 s.
@@ -49,30 +47,7 @@ pub(super) fn list(admin: &[String]) -> Result<ExitCode> {
 /// Makes the leader encrypt with another version of the key, by default the latest, and waits until
 /// this is committed.
 pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode> {
-    let found = with_wait_notice("an answer from the leader", || find_leader(admin))?;
-    let (leader, address) = (found.status.id, found.admin);
-    let agent = agent(ANSWER);
-    let failed =
-        |error: &ureq::Error| anyhow!("node {leader} at {address}: {}", in_words(error)).context(CHECK_VERSION);
-    let before = in_use(admin, leader);
-    let begun = Instant::now();
-    let change = || loop {
-        let request = agent.post(url(&address, "keys/rotate")).send_json(RotateRequest { version });
-        let mut response = request.map_err(|error| failed(&error))?;
-        let code = response.status();
-        let body = response.body_mut().read_to_string().map_err(|error| failed(&error))?;
-        match code.as_u16() {
-            200 => {
-                let view = serde_json::from_str::<EncryptionView>(&body);
-                return Ok(view.context("the answer has no encryption status")?.version);
-            }
-            202 => return wait_for_change(admin, leader, before),
-            // The leader is new, or the nodes are reloading their keys, which may take longer than a request.
-            409 if comes_again(&body) && begun.elapsed() < PATIENCE => thread::sleep(PAUSE),
-            _ => return Err(refusal(leader, code, &body)),
-        }
-    };
-    let now = with_wait_notice("all voters to have this version of the key", change)?;
+    let now = change_key(admin, version, PATIENCE)?;
     println!(
         "new log entries are encrypted with version {now} of the key. Keep earlier versions: they are needed for older data \
          until `ukehi key list --admin` shows them as retirable on all nodes, and for backups \
@@ -81,46 +56,64 @@ pub(super) fn rotate(admin: &[String], version: Option<u32>) -> Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the request may succeed later.
-fn comes_again(body: &str) -> bool {
-    has_reason(body, &["key-not-held", "keys-being-read", "not-ready"])
+/// Returns the new version.
+fn change_key(admin: &[String], version: Option<u32>, patience: Duration) -> Result<u32> {
+    let found = with_wait_notice("an answer from the leader", || find_leader(admin))?;
+    let (leader, before, begun) = (found.status.id, in_use(&found.status), Instant::now());
+    let is_wanted = |now: u32| Some(now) > before && version.is_none_or(|version| version == now);
+    let unconfirmed =
+        |why: &str| anyhow!("node {leader} did not confirm the change of the key, which may still happen: {why}");
+    let change = || loop {
+        let error = match orders::send(&found.admin, "keys/rotate", &RotateRequest { version }) {
+            Outcome::Done(view) => {
+                let view = serde_json::from_value::<EncryptionView>(view);
+                return Ok(view.context("the answer has no encryption status")?.version);
+            }
+            Outcome::Refused(refusal) if comes_again(&refusal) && begun.elapsed() < patience => {
+                thread::sleep(PAUSE);
+                continue;
+            }
+            Outcome::Refused(refusal) | Outcome::NotNow(refusal) => return Err(refused(leader, &refusal)),
+            Outcome::UnderWay => unconfirmed("its log names the nodes that it waits for").context(HAND_OUT_KEYS),
+            Outcome::Unknown(doubt) => unconfirmed(&doubt).context(CHECK_VERSION),
+        };
+        return await_version(admin, is_wanted, patience).ok_or(error);
+    };
+    with_wait_notice("all voters to have this version of the key", change)
 }
 
-fn has_reason(body: &str, reasons: &[&str]) -> bool {
-    serde_json::from_str::<serde_json::Value>(body).is_ok_and(|body| reasons.iter().any(|it| body["reason"] == *it))
+/// Whether the leader is new, or the nodes are reloading their keys, which may take longer than a request.
+fn comes_again(refusal: &Refusal) -> bool {
+    matches!(refusal.reason.as_str(), "key-not-held" | "keys-being-read" | "not-ready")
 }
 
 /// The error for the leader's refusal. Those without advice from here have their own.
-fn refusal(leader: u64, code: StatusCode, body: &str) -> anyhow::Error {
-    let why = reason(body).unwrap_or_else(|| format!("it answered {code}"));
-    if matches!(code, StatusCode::MISDIRECTED_REQUEST | StatusCode::SERVICE_UNAVAILABLE) {
-        return anyhow!("node {leader} did not confirm the change of the key: {why}").context(CHECK_VERSION);
-    }
-    let error = anyhow!("node {leader} did not change the key: {why}");
-    let lacks_key = has_reason(body, &["key-not-held", "keys-being-read", "key-version-in-use"]);
+fn refused(leader: u64, Refusal { reason, error }: &Refusal) -> anyhow::Error {
+    let error = anyhow!("node {leader} did not change the key: {error}");
+    let lacks_key = matches!(reason.as_str(), "key-not-held" | "keys-being-read" | "key-version-in-use");
     if lacks_key { error.context(HAND_OUT_KEYS) } else { error }
 }
 
-fn wait_for_change(admin: &[String], leader: u64, before: Option<u32>) -> Result<u32> {
-    let begun = Instant::now();
+/// Waits until a leader encrypts with such a version, and has committed the log that it had by then.
+fn await_version(admin: &[String], is_wanted: impl Fn(u32) -> bool, patience: Duration) -> Option<u32> {
+    let (begun, mut last_in_term) = (Instant::now(), BTreeMap::new());
     loop {
-        match in_use(admin, leader) {
-            Some(now) if Some(now) > before => return Ok(now),
-            _ if begun.elapsed() < PATIENCE => thread::sleep(PAUSE),
-            Some(_) => {
-                let why = "its log names the nodes that lack the new version";
-                return Err(anyhow!("node {leader} did not change the key: {why}").context(HAND_OUT_KEYS));
-            }
-            None => return Err(anyhow!("node {leader} no longer answers").context(CHECK_VERSION)),
+        if let Ok(LeaderStatus { status, .. }) = find_leader(admin)
+            && let Some(version) = in_use(&status).filter(|version| is_wanted(*version))
+            && status.commit >= *last_in_term.entry(status.term).or_insert(status.last)
+        {
+            return Some(version);
         }
+        if begun.elapsed() >= patience {
+            return None;
+        }
+        thread::sleep(PAUSE);
     }
 }
 
 /// The version that a node encrypts with.
-fn in_use(admin: &[String], id: u64) -> Option<u32> {
-    let answers = ask_all(admin);
-    let mut statuses = answers.iter().filter_map(status);
-    Some(statuses.find(|status| status.id == id)?.encryption.as_ref()?.version)
+fn in_use(status: &StatusView) -> Option<u32> {
+    Some(status.encryption.as_ref()?.version)
 }
 
 fn status(answer: &NodeAnswer) -> Option<&StatusView> {
@@ -193,20 +186,42 @@ fn list_of(versions: &[u32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::RoleView;
+    use crate::admin::{ChainHead, RoleView};
     use crate::cli::nodes::tests::{answering, status};
+
+    /// The status of a leader that encrypts with this version.
+    fn leader_with(version: u32) -> (&'static str, String) {
+        let head = ChainHead { index: 14, link: String::new() };
+        let (held, fingerprints, retirable, sealed_by) = Default::default();
+        let encryption =
+            Some(EncryptionView { version, held, fingerprints, retirable, missing: None, head, sealed_by });
+        let status = StatusView { encryption, ..status(1, RoleView::Leader) };
+        ("200 OK", serde_json::to_string(&status).expect("it is JSON"))
+    }
 
     /// The error of a rotation at a leader that sends these refusals.
     fn refused(refusals: &[(&'static str, &str)]) -> String {
-        let state = ("200 OK", serde_json::to_string(&status(1, RoleView::Leader)).expect("it is JSON"));
         let refusals = refusals.iter().map(|(code, body)| (*code, (*body).to_owned()));
-        let admin = [answering([state.clone(), state].into_iter().chain(refusals).collect())];
-        format!("{:#}", rotate(&admin, None).expect_err("it is refused"))
+        let admin = [answering([leader_with(1)].into_iter().chain(refusals).collect())];
+        format!("{:#}", change_key(&admin, None, PATIENCE).expect_err("it is refused"))
+    }
+
+    #[test]
+    fn a_rotation_without_a_definite_answer_is_looked_up() {
+        let rotate = |answer: &(&'static str, &str), then| {
+            let admin = [answering(vec![leader_with(1), (answer.0, answer.1.to_owned()), leader_with(then)])];
+            change_key(&admin, None, Duration::ZERO).map_err(|error| format!("{error:#}"))
+        };
+        for answer in [("503 Service Unavailable", r#"{"error":"node 2 takes over"}"#), ("202 Accepted", "{}")] {
+            assert_eq!(rotate(&answer, 2), Ok(2));
+            let words = rotate(&answer, 1).expect_err("the version is the old one");
+            assert!(words.contains("may still happen") && !words.contains("did not change"), "{words}");
+        }
     }
 
     #[test]
     fn a_change_of_the_leader_is_not_blamed_on_the_key_files() {
-        for code in ["421 Misdirected Request", "503 Service Unavailable", "409 Conflict"] {
+        for code in ["421 Misdirected Request", "409 Conflict"] {
             let words = refused(&[(code, r#"{"error":"node 2 takes over"}"#)]);
             assert!(words.contains("node 2 takes over") && !words.contains("copy the new key file"), "{words}");
         }
