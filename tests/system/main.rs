@@ -47,6 +47,7 @@ mod storage;
 mod tls;
 mod transactions;
 mod uneven_memory;
+mod verdicts;
 mod version;
 mod watch;
 mod witness;
