@@ -69,7 +69,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the witness was changed while {{ $labels.instance }} acted alone: writes may get lost"
-          what_to_do: docs/two-nodes.md#states
+          what_to_do: docs/two-nodes.md#after-an-alarm
       - alert: UkehiLeadersChange
         expr: increase(amaters_cluster_leader_changes_total[15m]) > 5
         labels: {severity: warning}

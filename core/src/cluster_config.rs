@@ -29,6 +29,12 @@ pub(crate) const TIME_NOTICES: FeatureLevel = FeatureLevel(3);
 /// The feature level from which a configuration may name a witness.
 pub(crate) const WITNESSES: FeatureLevel = FeatureLevel(3);
 
+/// The feature level from which the nodes of a pair tell each other whether they can write their witness.
+pub(crate) const WITNESS_NOTICES: FeatureLevel = FeatureLevel(4);
+
+/// The feature level from which a node stores what it has committed alone, and an alarm about it.
+pub(crate) const STORED_ALARMS: FeatureLevel = FeatureLevel(4);
+
 /// The longest address, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 

@@ -386,12 +386,13 @@ impl RaftLog {
     pub(crate) fn check_hard_state_proof(
         &self,
         record: &HardStateRecord,
+        proven: &[u8],
         is_uninitialized: bool,
     ) -> Result<(), ChainError> {
         let Some(chain) = &self.chain else { return Ok(()) };
         let genuine = match record.proof {
             None => is_uninitialized,
-            Some(proof) => match chain.prove(&record.proven(), proof.version) {
+            Some(proof) => match chain.prove(proven, proof.version) {
                 Err(_) if is_uninitialized => true,
                 link => link? == proof,
             },

@@ -17,6 +17,7 @@ mod replication;
 mod requests;
 mod snapshots;
 mod states;
+mod witness;
 
 pub use elections::{PreVoteRequest, PreVoteResponse, RequestVoteRequest, RequestVoteResponse, TimeoutNowRequest};
 pub use membership::{FoundingAnswer, FoundingRequest, FoundingResponse, RemovalNotice};
@@ -27,6 +28,7 @@ pub use replication::{
 pub use requests::{ForwardRequest, ForwardResponse, Forwarded, ReadId, ReadIndexRequest, ReadIndexResponse};
 pub use snapshots::{InstallProgress, InstallSnapshotRequest, InstallSnapshotResponse};
 pub use states::{DigestVerdict, SnapshotRequest, StateDigestRequest, StateDigestResponse};
+pub use witness::WitnessNotice;
 
 /// A message. Nodes of two versions exchange messages, so the fields of released ones never change:
 /// new data needs a new message. New ones are added at the end, since the encoding numbers them.
@@ -56,6 +58,7 @@ pub enum Message {
     StateDigestResponse(StateDigestResponse),
     SnapshotRequest(SnapshotRequest),
     TimeNotice(TimeNotice),
+    WitnessNotice(WitnessNotice),
 }
 
 /// The earlier name of [`LeasePromise`].
@@ -93,6 +96,7 @@ impl Message {
             Self::StateDigestResponse(m) => m.term,
             Self::SnapshotRequest(m) => m.term,
             Self::TimeNotice(m) => m.term,
+            Self::WitnessNotice(_) => Term::NONE, // it holds in any term
             // There is no leader yet, and so no term.
             Self::FoundingRequest(_) | Self::FoundingResponse(_) => Term::NONE,
         }

@@ -207,6 +207,20 @@ pub enum Mutation {
     AnyObjectCounts,
     /// A node makes promises for a lease while its vote write is open.
     PromiseDuringVoteWrite,
+    /// A node says that the witness is ready although it has never written the object.
+    ReadyWithoutWrite,
+    /// A node says that the witness is ready although the other one can't write the object.
+    ReadyWithoutPartner,
+    /// A write that the witness refuses although the object is unchanged counts as no error.
+    FalseConflictAccepted,
+    /// A follower turns to the witness as soon as its leader does.
+    VoteAsSoonAsHold,
+    /// A silence that is shorter than the witness's delay makes the wait for a release begin again.
+    SilenceDelaysRelease,
+    /// A node raises no alarm if a leader lacks an entry that it has committed alone.
+    ContradictionIgnored,
+    /// A node forgets in a restart what it has committed alone, and its alarm.
+    AloneCommitsForgotten,
     /// A node that has lost its disk sends a vote write before a configuration names the new one.
     LostDiskAsksWitness,
 }

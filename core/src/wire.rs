@@ -13,6 +13,7 @@ use encoding::out_of_range;
 use entry_list::encode_before_list;
 use ranges::entry_is_valid;
 
+mod acted_alone;
 pub(crate) mod encoding;
 mod entry_list;
 mod ranges;
@@ -21,6 +22,7 @@ pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use acted_alone::ActedAlone;
 pub use encoding::WireError;
 pub(crate) use encoding::{LIMIT, decode, encode, encode_with_room};
 pub(crate) use entry_list::{EncodedEntries, EncodedList};
@@ -127,6 +129,7 @@ fn numbers_are_valid(message: &Message) -> bool {
         Message::StateDigestResponse(m) => index(m.index),
         Message::SnapshotRequest(m) => index(m.from),
         Message::TimeNotice(m) => m.time < Timestamp(LIMIT),
+        Message::WitnessNotice(_) => true,
         Message::PreVoteResponse(_) | Message::ReadIndexRequest(_) | Message::TimeoutNowRequest(_) => true,
     }
 }

@@ -1,5 +1,7 @@
 //! Two nodes and a witness: what an operator sees in each failure, and random runs.
 
+mod access;
+mod alarm;
 mod failures;
 mod members;
 mod objects;
@@ -97,10 +99,10 @@ fn wait_until_ready(cluster: &mut Cluster, longest: Duration) {
     });
 }
 
-/// Writes at a node, which must take less than 1.5 s.
+/// Writes at a node, which must take less than 2 s.
 #[track_caller]
 fn write(cluster: &mut Cluster, id: NodeId) {
     let token = cluster.propose(id, "x");
-    wait(cluster, SECOND * 3 / 2, "a write", |cluster| cluster.outcome(token).is_some());
+    wait(cluster, SECOND * 2, "a write", |cluster| cluster.outcome(token).is_some());
     assert!(matches!(cluster.outcome(token), Some(RequestOutcome::Applied(_))), "{:?}", cluster.outcome(token));
 }

@@ -54,6 +54,9 @@ impl Node {
     /// Implements the rule of terms (Raft paper, figure 2, "all servers"), and passes the message
     /// to its handler.
     pub(crate) fn handle(&mut self, from: NodeId, message: Message) {
+        if self.guards_alone_commits(from, &message) {
+            return;
+        }
         let current = self.persistent.current_term;
         match &message {
             // It asks about a future term, and changes no node's term.
@@ -67,6 +70,8 @@ impl Node {
             // The log's time does not depend on terms. A new leader tells it before it sends entries, and a node may
             // grant a pre-vote in an earlier term, and sends it with that.
             Message::TimeNotice(_) => {}
+            // It has no term.
+            Message::WitnessNotice(_) => {}
             _ if message.term() > current => {
                 self.enter_term(message.term(), if message.is_from_leader() { from } else { NodeId::NONE });
             }
@@ -103,6 +108,7 @@ impl Node {
             Message::StateDigestResponse(response) => self.on_state_digest_response(from, &response),
             Message::SnapshotRequest(request) => self.on_snapshot_request(from, &request),
             Message::TimeNotice(notice) => self.on_time_notice(from, &notice),
+            Message::WitnessNotice(notice) => self.on_witness_notice(from, notice),
         }
     }
 

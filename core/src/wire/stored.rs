@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::acted_alone::ActedAlone;
 use super::encoding::{LIMIT, WireError, decode, encode, out_of_range};
 use super::entry_list::{EncodedEntries, EncodedList, encode_before_list};
 use super::ranges::entry_is_valid;
@@ -60,11 +61,15 @@ impl HardStateRecord {
     /// The operation that stores this record.
     #[must_use]
     pub fn operation(&self) -> Operation {
-        Operation::HardState(if self.wrong_before.is_none() {
+        Operation::HardState(self.encode())
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        if self.wrong_before.is_none() {
             encode(STORAGE_VERSION, self)
         } else {
             encode(REPLACED_STATE_VERSION, &(self.wrong_before, self))
-        })
+        }
     }
 
     /// Decodes a stored record.
@@ -72,6 +77,7 @@ impl HardStateRecord {
     /// # Errors
     /// The bytes are malformed, or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        let bytes = &ActedAlone::split(bytes)?.1;
         let record = if bytes.first() == Some(&REPLACED_STATE_VERSION) {
             let (wrong_before, record): (_, Self) = decode("hard state", REPLACED_STATE_VERSION, bytes)?;
             Self { wrong_before, ..record }

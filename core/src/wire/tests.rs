@@ -94,6 +94,7 @@ fn golden_bytes_of_level_3() {
         ),
         (Message::SnapshotRequest(SnapshotRequest { term, from: index }), vec![21, 2, 0xAC, 2]),
         (Message::TimeNotice(TimeNotice { term, time: Timestamp(300) }), vec![22, 2, 0xAC, 2]),
+        (Message::WitnessNotice(crate::message::WitnessNotice { can_write: true }), vec![23, 1]),
     ] {
         let bytes = encode_envelope(&envelope(message.clone()));
         assert_eq!(bytes, [&[3][..], &[0; 16], &[0, 1], &[0; 8], &[2], &expected].concat());

@@ -7,11 +7,11 @@ use crate::types::{NodeId, Term};
 /// The state of a pair and its witness, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WitnessState {
-    /// The witness is reachable and not in use.
+    /// The witness is not in use, and both nodes can write it.
     Ready,
     /// The witness has no vote, since the cluster does not have two voters.
     Unused,
-    /// The object is not set up or not read yet. To set it up takes both nodes.
+    /// The object is not set up yet, which takes both nodes, or a node has not written it yet.
     #[default]
     Preparing,
     /// There is a leader, but requests to the witness fail.
@@ -27,7 +27,9 @@ pub enum WitnessState {
     Missing,
     /// The object is not the one that the cluster's configuration names.
     Foreign,
-    /// The object has changed while this node acted alone. It has stopped leading.
+    /// The object has changed while this node acted alone. It has stopped leading. With an
+    /// [error](WitnessStatus::error), [`WitnessStatus::node`] leads without writes that this node has
+    /// acknowledged, and the state lasts.
     Alarm,
     /// The cluster has a witness, but this node was started without one.
     Disabled,
@@ -113,6 +115,11 @@ impl fmt::Display for WitnessStatus {
                  run, the leader creates the object"
             ),
             WitnessState::Foreign => write!(f, "the object is not the expected one, so both nodes are needed"),
+            WitnessState::Alarm if self.error.is_some() => write!(
+                f,
+                "node {node} has become leader without writes that this node acknowledged while it acted alone, so \
+                 this node has stopped serving"
+            ),
             WitnessState::Alarm => write!(
                 f,
                 "the object was changed while this node acted alone, so it has stopped leading. If an old copy was \

@@ -106,10 +106,12 @@ pub(super) fn if_one_is_away(statuses: &[&StatusView], leader: u64) -> Option<St
 
 /// Puts the witness's problem before another problem of a cluster with a leader.
 pub(super) fn with_problem(other: Option<String>, statuses: &[&StatusView], leader: u64) -> Option<String> {
-    // A node that has no connection to the leader reports that no node can lead.
-    let in_touch = statuses.iter().copied().filter(|status| status.leader == Some(leader));
+    // A node that has no connection to the leader reports that no node can lead. One with an alarm follows none.
+    let has_alarm = |status: &StatusView| status.witness.as_ref().is_some_and(|it| it.is(WitnessState::Alarm));
+    let in_touch = statuses.iter().copied().filter(|status| status.leader == Some(leader) || has_alarm(status));
     let Some((id, view)) = most_urgent(in_touch) else { return other };
-    let advice = other.or_else(|| {
+    // Advice about the connection would mislead: a node with an alarm has ended it on purpose.
+    let advice = other.filter(|_| !view.is(WitnessState::Alarm)).or_else(|| {
         let ends = "That ends once the other node has had all writes for some seconds.";
         view.is(WitnessState::Alone).then(|| ends.to_owned())
     });

@@ -5,11 +5,11 @@ use amaters_cluster_core::{Input, LogIndex, Rejection};
 use super::*;
 
 #[test]
-fn a_healthy_pair_writes_the_object_once_and_reads_it_once_a_minute() {
+fn a_healthy_pair_changes_the_object_once_and_reads_it_once_a_minute() {
     let mut cluster = pair();
     assert_eq!(line(&cluster, NODE_2), "reachable, not in use");
     let reads = |cluster: &Cluster| cluster.witness_status(NODE_1).expect("it has a witness").reads;
-    let before = reads(&cluster);
+    let (before, proofs) = (reads(&cluster), cluster.witness.proofs);
     for _ in 0..19 {
         write(&mut cluster, NODE_2);
         cluster.run(SECOND * 10);
@@ -17,7 +17,7 @@ fn a_healthy_pair_writes_the_object_once_and_reads_it_once_a_minute() {
     cluster.transfer(NODE_1, NODE_2);
     assert_eq!(reads(&cluster) - before, 3);
     cluster.run(SECOND * 20);
-    assert_eq!((cluster.leader(), cluster.witness.writes), (Some(NODE_2), 1));
+    assert_eq!((cluster.leader(), cluster.witness.writes, cluster.witness.proofs), (Some(NODE_2), 1, proofs));
 }
 
 #[test]
@@ -106,6 +106,32 @@ fn a_link_that_fails_again_and_again_causes_one_write() {
         cluster.run(SECOND * 5);
     }
     assert_eq!(cluster.witness.writes, 2, "besides the one that created the object");
+}
+
+#[test]
+fn silences_that_are_shorter_than_the_delay_do_not_prevent_a_release() {
+    let mut cluster = node_1_alone();
+    cluster.restart(NODE_2);
+    for _ in 0..3 {
+        cluster.run(SECOND * 4);
+        cluster.isolate(NODE_2);
+        cluster.run(SECOND * 3 / 4);
+        cluster.heal();
+    }
+    wait_until_ready(&mut cluster, SECOND);
+}
+
+#[test]
+fn a_long_delay_brings_no_release_while_the_other_node_is_silent() {
+    let mut cluster = pair();
+    cluster.crash(NODE_2, 0);
+    cluster.restart_with(NODE_1, Some(WitnessSettings { delay: SECOND * 30, ..WitnessSettings::REAL }));
+    cluster.run(SECOND * 31);
+    cluster.restart(NODE_2);
+    cluster.run(SECOND);
+    cluster.crash(NODE_2, 0);
+    cluster.run(SECOND * 15);
+    write(&mut cluster, NODE_1);
 }
 
 #[test]

@@ -94,3 +94,26 @@ fn a_new_disk_that_asks_the_witness_is_detected() {
         a_node_with_a_new_disk_does_not_ask_the_witness,
     );
 }
+
+#[test]
+fn behind_a_cut_link_the_follower_writes_clearly_later_than_the_leader() {
+    let mut cluster = pair();
+    cluster.isolate(NODE_2);
+    cluster.witness.is_stalled = true;
+    let mut first_writes = std::collections::BTreeMap::new();
+    for step in 0..200 {
+        cluster.run(STEP);
+        // No write lands, so neither node learns of the other's.
+        for call in cluster.witness.calls.extract_if(.., |call| call.write.is_some()) {
+            first_writes.entry(call.node).or_insert(STEP * step);
+        }
+        while cluster.serve_witness().is_some() {}
+    }
+    assert!(first_writes[&NODE_2] >= first_writes[&NODE_1] + SECOND * 2 / 5, "the writes meet: {first_writes:?}");
+}
+
+#[test]
+fn a_follower_that_writes_as_soon_as_the_leader_is_detected() {
+    let test = behind_a_cut_link_the_follower_writes_clearly_later_than_the_leader;
+    assert_detected(Mutation::VoteAsSoonAsHold, "the writes meet", test);
+}

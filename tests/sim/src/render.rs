@@ -76,6 +76,7 @@ pub(super) fn message(message: &Message) -> String {
         }
         Message::SnapshotRequest(m) => format!("SnapshotRequest term={term} from={}", m.from),
         Message::TimeNotice(m) => format!("TimeNotice term={term} time={}", m.time),
+        Message::WitnessNotice(m) => format!("WitnessNotice can_write={}", m.can_write),
         Message::TimeoutNowRequest(_) => format!("TimeoutNow term={term}"),
         Message::ForwardRequest(m) => {
             let commands: Vec<_> = (m.proposals.iter())

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Witness;
+use crate::mutations::Mutation;
 use crate::node::Node;
 use crate::node::replication::progress::PeerProgress;
 use crate::node::role::{Leader, Role};
@@ -21,7 +22,12 @@ pub(super) struct Contact {
     at: Option<Instant>,
     /// The commit index that the leader's peer has to reach next, and since when.
     target: (LogIndex, Instant),
-    /// Since when the leader's peer answers, has space, and reaches each target in time.
+    /// How long the peer took to reach the target before.
+    last_lag: Duration,
+    /// Whether the leader's peer answers now, has space, and reaches its targets in time.
+    is_prompt: bool,
+    /// Since when the peer is back. A silence or a lag ends that only if it lasts for the delay: a
+    /// shorter one would not make the leader act alone either.
     keeps_up_since: Option<Instant>,
 }
 
@@ -33,7 +39,7 @@ impl Contact {
 
     /// For how long the leader's peer has kept up; `None` if it does not.
     pub(super) fn keeps_up_for(&self, now: Instant) -> Option<Duration> {
-        self.keeps_up_since.map(|since| now.since(since))
+        self.keeps_up_since.filter(|_| self.is_prompt).map(|since| now.since(since))
     }
 }
 
@@ -54,14 +60,19 @@ impl Node {
         let stored = |voter| leader.peers.get(&voter).map_or(last, |peer| peer.match_index);
         let stored = self.membership.reached_without_witness(&self.directories, stored);
         if stored >= contact.target.0 {
+            contact.last_lag = self.now.since(contact.target.1);
             contact.target = (self.log.commit_index(), self.now);
         }
         let silence = self.now.since(self.membership.reached_without_witness(&self.directories, heard_at));
         let longest_lag = (witness.second * LAG_SECONDS).max(self.config.election_timeout_max);
-        let keeps_up = !stored.is_none()
+        let lag = self.now.since(contact.target.1);
+        contact.is_prompt = !stored.is_none()
             && silence < self.config.election_timeout_max
-            && self.now.since(contact.target.1) < witness.delay.min(longest_lag);
-        contact.keeps_up_since = keeps_up.then(|| contact.keeps_up_since.unwrap_or(self.now));
+            && lag.max(contact.last_lag) < witness.delay.min(longest_lag);
+        let is_away = stored.is_none()
+            || silence.max(lag) >= witness.delay
+            || !contact.is_prompt && self.config.has_mutation(Mutation::SilenceDelaysRelease);
+        contact.keeps_up_since = contact.keeps_up_since.filter(|_| !is_away).or(contact.is_prompt.then_some(self.now));
     }
 
     /// When a peer has last answered. One with a full disk counts as silent, if this node has space.

@@ -15,12 +15,17 @@ const MAX_DOUBLINGS: u32 = 3;
 /// The most characters of an error that are kept.
 const MAX_ERROR_CHARS: usize = 400;
 
+const FALSE_CONFLICT: &str = "the storage has refused a write although its condition held: expected storage that \
+                              replaces the version that it has returned, and reads that no cache answers";
+
 /// The requests of a node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Exchange {
     pub(super) reads: u64,
     pub(super) writes: u64,
     pub(super) failures: u64,
+    /// Whether this node has replaced a version of the object, and no write has failed since.
+    pub(super) has_written: bool,
     /// The request that the host has not taken yet.
     untaken: Option<WitnessRequest>,
     awaited: Option<Awaited>,
@@ -39,11 +44,23 @@ pub(super) struct Exchange {
     write_error: Option<String>,
 }
 
+/// What a request is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Read,
+    Write,
+    /// A write that only proves access. It gets the longest timeout, since the host may check the
+    /// storage first, and it gives way to other requests.
+    Proof,
+}
+
 /// The request whose answer counts.
 #[derive(Clone, Debug)]
 struct Awaited {
     number: u64,
-    is_write: bool,
+    purpose: Purpose,
+    /// The version that its write names.
+    replaces: Option<String>,
     sent_at: Instant,
     outcome: Option<Result<Option<WitnessObject>, String>>,
 }
@@ -60,12 +77,12 @@ impl Exchange {
     }
 
     /// Sends a request: a read, with or without a write before it.
-    pub(super) fn send(&mut self, now: Instant, write: Option<WitnessWrite>) {
-        let is_write = write.is_some();
-        *(if is_write { &mut self.writes } else { &mut self.reads }) += 1;
+    pub(super) fn send(&mut self, now: Instant, purpose: Purpose, write: Option<WitnessWrite>) {
+        *(if write.is_some() { &mut self.writes } else { &mut self.reads }) += 1;
         let number = self.reads + self.writes;
         self.tries = self.tries.saturating_add(1);
-        self.awaited = Some(Awaited { number, is_write, sent_at: now, outcome: None });
+        let replaces = write.as_ref().and_then(|write| write.version.clone());
+        self.awaited = Some(Awaited { number, purpose, replaces, sent_at: now, outcome: None });
         self.untaken = Some(WitnessRequest { number, write });
     }
 
@@ -81,7 +98,7 @@ impl Exchange {
             tries => (second * (1 << tries.min(16)) / 16).min(second * seconds),
         };
         if now.since(self.ended_at) >= pause {
-            self.send(now, None);
+            self.send(now, Purpose::Read, None);
         }
     }
 
@@ -93,23 +110,39 @@ impl Exchange {
     }
 
     /// Ends the request if it has an answer, or has waited too long. Returns a successful answer.
-    pub(super) fn take_answer(&mut self, now: Instant, second: Duration) -> Option<Answer> {
-        let timeouts = &mut self.timeouts[usize::from(self.awaited.as_ref()?.is_write)];
-        let timeout = second * (TIMEOUT_SECONDS << (*timeouts).min(MAX_DOUBLINGS));
-        let Awaited { is_write, outcome, .. } =
+    pub(super) fn take_answer(&mut self, now: Instant, second: Duration, trusts_conflicts: bool) -> Option<Answer> {
+        let purpose = self.awaited.as_ref()?.purpose;
+        let is_write = purpose != Purpose::Read;
+        let timeouts = &mut self.timeouts[usize::from(is_write)];
+        let doublings = if purpose == Purpose::Proof { MAX_DOUBLINGS } else { (*timeouts).min(MAX_DOUBLINGS) };
+        let timeout = second * (TIMEOUT_SECONDS << doublings);
+        let Awaited { replaces, outcome, .. } =
             self.awaited.take_if(|it| it.outcome.is_some() || now.since(it.sent_at) >= timeout)?;
         *timeouts = if outcome.is_some() { 0 } else { timeouts.saturating_add(1) };
         let outcome = outcome.unwrap_or_else(|| Err(format!("no answer within {} ms", timeout.as_millis())));
         self.ended_at = now;
-        let error = outcome.as_ref().err().map(|error| one_line(error));
-        self.failures += u64::from(error.is_some());
-        if is_write {
-            self.write_failed_at = error.is_some().then_some(now);
-            (self.read_error, self.write_error) = (None, error);
-        } else {
-            self.read_error = error;
-        }
+        let error = match &outcome {
+            Ok(object) => {
+                let is_unchanged = object.as_ref().map(|object| &object.version) == replaces.as_ref();
+                (is_write && is_unchanged && !trusts_conflicts).then(|| FALSE_CONFLICT.to_owned())
+            }
+            Err(error) => Some(one_line(error)),
+        };
+        self.record_end(purpose, error);
         outcome.ok().map(|object| Answer { object, follows_write: is_write })
+    }
+
+    fn record_end(&mut self, purpose: Purpose, error: Option<String>) {
+        self.failures += u64::from(error.is_some());
+        if purpose == Purpose::Read {
+            self.read_error = error;
+            return;
+        }
+        if purpose == Purpose::Write {
+            self.write_failed_at = error.is_some().then_some(self.ended_at);
+        }
+        self.has_written &= error.is_none();
+        (self.read_error, self.write_error) = (None, error);
     }
 
     /// Why requests fail, if they do.
@@ -122,10 +155,15 @@ impl Exchange {
         self.tries = 0;
     }
 
-    /// Like [`Self::hurry`], and gives up a read that may show an outdated object.
+    /// Like [`Self::hurry`], and gives up a read or a proof, which may show an outdated object.
     pub(super) fn start_over(&mut self) {
-        self.awaited.take_if(|awaited| !awaited.is_write);
+        self.awaited.take_if(|awaited| awaited.purpose != Purpose::Write);
         self.hurry();
+    }
+
+    /// Stops waiting for a proof.
+    pub(super) fn give_up_proof(&mut self) {
+        self.awaited.take_if(|awaited| awaited.purpose == Purpose::Proof);
     }
 
     /// Records that all is in order.

@@ -4,13 +4,14 @@
 //!
 //! The object has a term and a vote, but no log of its own. Its log is either "that of the
 //! *holder*", or "ends at the entry `last`". The holder *acts alone*: it is a majority of its pair
-//! by itself. Otherwise both voters have to agree, and the object is not written.
+//! by itself. Otherwise both voters have to agree, and the object does not change.
 //!
 //! | write | in Raft's terms | who sends it | new content |
 //! |---|---|---|---|
 //! | *vote* | RequestVote | a node that lacks only this vote, if no other node is the holder, and its disk has `last` | itself as holder, for the next term |
 //! | *hold* | AppendEntries with the whole log, now and to come | a leader that can't commit, unless the object has a later term | itself as holder |
 //! | *release* | AppendEntries up to the commit index | a leader whose peer keeps up again, unless the object has a later term | no holder, and that entry as `last` |
+//! | *proof* | – | a node that has not written yet, if there is a leader and no holder | the same, as a new version |
 //!
 //! Each write replaces exactly the version that was read, and needs the id that the configuration
 //! names. A node that reads a later term enters it, as with any message.
@@ -35,12 +36,16 @@
 //!
 //! - `writes`: vote, hold and release, and what follows when they are read back
 //! - `new_object`: ids, and the first write of an object
+//! - `access`: whether both nodes can write the object
+//! - `lost_writes`: the alarm if a leader lacks what this node has committed alone
 //! - `contact`: whether the other voter is missing, or keeps up
 //! - `exchange`: requests to the host, and their timeouts
 //! - `status`: the state for operators
 
+mod access;
 mod contact;
 mod exchange;
+mod lost_writes;
 mod new_object;
 mod status;
 mod writes;
@@ -49,11 +54,14 @@ use std::time::Duration;
 
 use crate::config::ConfigError;
 use crate::config_error::check;
+use crate::mutations::Mutation;
 use crate::node::Node;
 use crate::types::{Instant, NodeId, Term};
 use crate::witness::{MAX_DELAY, WitnessId, WitnessObject, WitnessRecord, WitnessRequest, WitnessState};
+use access::Access;
 use contact::Contact;
 use exchange::{Answer, Exchange};
+pub(super) use lost_writes::AloneHistory;
 use new_object::NewObject;
 use writes::Step;
 
@@ -74,6 +82,7 @@ pub(crate) struct Witness {
     /// The unit of all other times. Only tests shorten it.
     second: Duration,
     exchange: Exchange,
+    access: Access,
     contact: Contact,
     new_object: NewObject,
     /// The term, its leader and the object's id at the last tick, and since when they are the same.
@@ -117,7 +126,8 @@ impl Witness {
 
 impl Node {
     /// Lets the node use a [witness](crate::witness). It turns to it when the other voter has been
-    /// silent for `delay`, and at least for the longest election timeout.
+    /// silent for `delay`, and at least for the longest election timeout. A node that does not lead
+    /// waits half a second longer.
     /// To be called before [`Node::start`].
     ///
     /// # Errors
@@ -164,14 +174,17 @@ impl Node {
         let Some(mut witness) = self.witness.take() else { return self.remove_witness() };
         self.begin_epoch(&mut witness);
         self.observe_contact(&mut witness);
-        let answer = witness.exchange.take_answer(self.now, witness.second);
+        let trusts_conflicts = self.config.has_mutation(Mutation::FalseConflictAccepted);
+        let answer = witness.exchange.take_answer(self.now, witness.second, trusts_conflicts);
         let was_read = answer.as_ref().is_some_and(|answer| !answer.follows_write);
         if let Some(Answer { object, .. }) = answer {
             self.take_object(&mut witness, object);
         }
         if self.has_pair() {
             self.ask_witness(&mut witness, was_read);
+            self.tell_access(&mut witness);
         }
+        self.alone_history.is_deposed |= witness.alarm;
         self.log_witness(&mut witness);
         self.witness = Some(witness);
     }
@@ -209,6 +222,9 @@ impl Node {
         if step.is_some() && step != witness.step {
             witness.exchange.hurry();
         }
+        if step.is_some_and(|step| step != Step::Prove) {
+            witness.exchange.give_up_proof();
+        }
         witness.step = step;
         let is_alone = self.membership.acts_alone();
         let is_in_order = step.is_none() && witness.record().is_some_and(|it| it.holder.is_none() || is_alone);
@@ -219,6 +235,7 @@ impl Node {
         }
         let seconds = match witness.record() {
             _ if matches!(step, Some(Step::Vote | Step::Hold)) => 1,
+            _ if step == Some(Step::Prove) && witness.exchange.error().is_none() => 1,
             Some(_) if is_alone => CLOSE_WATCH_SECONDS,
             Some(record) if !record.holder.is_none() => RELEASE_WATCH_SECONDS,
             Some(_) if witness.exchange.is_at_rest(self.now, witness.second * WATCH_SECONDS) => WATCH_SECONDS,

@@ -17,6 +17,12 @@ const OTHER_ID: &str = "it has another id than the cluster's configuration. Chec
 const LOST_DISK: &str = "it runs, but has lost its data. Start it with its old disk, or run `ukehi recover` at this \
                          node, which goes on without these writes";
 
+const NO_ACCESS: &str = "the other node has not shown that it can write the object. Its status says why";
+
+const LOST_WRITES: &str = "copy this node's data directory, which may have their only copy. Then choose: `ukehi \
+                           recover` at this node keeps them and drops the other node's newer writes, and an empty \
+                           directory for this node does the opposite";
+
 /// A state, the node that it speaks of, and what is wrong.
 type Summary<'a> = (WitnessState, NodeId, Option<&'a str>);
 
@@ -25,8 +31,9 @@ impl Node {
     #[must_use]
     pub fn witness_status(&self) -> Option<WitnessStatus> {
         let Some(witness) = &self.witness else {
-            let disabled = WitnessStatus { state: WitnessState::Disabled, ..WitnessStatus::default() };
-            return self.witness_id().map(|_| disabled);
+            let disabled = self.witness_id().map(|_| (WitnessState::Disabled, NodeId::NONE, None));
+            let (state, node, error) = self.lasting_alarm().or(disabled)?;
+            return Some(WitnessStatus { state, node, error: error.map(str::to_owned), ..WitnessStatus::default() });
         };
         Some(self.status_of(witness))
     }
@@ -57,6 +64,9 @@ impl Node {
 
     fn summary<'a>(&self, witness: &'a Witness) -> Summary<'a> {
         let (leader, error) = (self.leader(), witness.exchange.error());
+        if let Some(alarm) = self.lasting_alarm() {
+            return alarm;
+        }
         if self.is_uninitialized() {
             return (WitnessState::Preparing, NodeId::NONE, None);
         }
@@ -94,10 +104,16 @@ impl Node {
             Some(Found::Named(record, _)) if self.follows_holder(record) => (WitnessState::Alone, leader, error),
             _ if error.is_some() => (WitnessState::Unreachable, NodeId::NONE, error),
             Some(Found::Named(record, _)) if record.holder.is_none() && witness.open.is_none() => {
-                (WitnessState::Ready, NodeId::NONE, None)
+                let is_late = witness.access.waits_for(self.now) >= witness.second * SETUP_SECONDS;
+                let state = if self.both_have_access(witness) { WitnessState::Ready } else { WitnessState::Preparing };
+                (state, NodeId::NONE, (is_late && state != WitnessState::Ready).then_some(NO_ACCESS))
             }
             _ => (WitnessState::Preparing, NodeId::NONE, self.obstacle().filter(|_| is_overdue)),
         }
+    }
+
+    fn lasting_alarm(&self) -> Option<Summary<'static>> {
+        self.contradicted_by().map(|node| (WitnessState::Alarm, node, Some(LOST_WRITES)))
     }
 
     /// Why the configuration names no object, as far as this node can tell.

@@ -1,5 +1,8 @@
 //! Vote, hold and release: when a node sends them, and what follows from the object that it reads.
 
+use std::time::Duration;
+
+use super::exchange::Purpose;
 use super::{Found, Witness};
 use crate::io::LogLevel;
 use crate::mutations::Mutation;
@@ -27,6 +30,8 @@ pub(super) enum Step {
     Name,
     /// Write the first version of the object with that id.
     Create,
+    /// Write the object again as it is.
+    Prove,
 }
 
 // Which write is needed.
@@ -36,13 +41,20 @@ impl Node {
         match &self.role {
             _ if !self.is_in_pair() => None,
             Role::PreCandidate(tally) => self.needs_vote(witness, tally).then_some(Step::Vote),
-            Role::Leader(leader) => self.step_to_new_object(witness).or_else(|| self.step_of_leader(witness, leader)),
-            Role::Follower(_) | Role::Candidate(_) => None,
+            Role::Leader(leader) => {
+                let step = self.step_to_new_object(witness).or_else(|| self.step_of_leader(witness, leader));
+                step.or_else(|| self.step_to_proof(witness))
+            }
+            Role::Follower(_) => self.step_to_proof(witness),
+            Role::Candidate(_) => None,
         }
     }
 
     fn needs_vote(&self, witness: &Witness, tally: &VoteTally) -> bool {
-        witness.contact.lost_for(self.now) >= witness.delay
+        // When the link fails, both nodes begin to wait. With a head start for the leader, their writes don't meet.
+        let is_hasty = self.config.has_mutation(Mutation::VoteAsSoonAsHold);
+        let head_start = if is_hasty { Duration::ZERO } else { witness.second / 2 };
+        witness.contact.lost_for(self.now) >= witness.delay + head_start
             && self.now >= self.promised_until
             && !self.writes_hard_state()
             && !self.disk_is_stalled()
@@ -139,6 +151,10 @@ impl Node {
         let (holder, term, last) = match step {
             Step::Vote => (own, term.next(), self.last_durable()),
             Step::Hold => (own, term, self.last_durable()),
+            Step::Prove => {
+                let Some(record) = witness.record() else { return };
+                (record.holder, record.term, record.last)
+            }
             Step::Release | Step::Name | Step::Create => {
                 (NodeId::NONE, term, self.log.id_at(self.log.commit_index()).unwrap_or_default())
             }
@@ -146,7 +162,8 @@ impl Node {
         let write = (u128::from(self.rng.next()) << 64 | u128::from(self.rng.next())).to_le_bytes();
         let record = WitnessRecord { id, write, holder, term, last };
         witness.open = Some((step, record));
-        witness.exchange.send(self.now, Some(WitnessWrite { version, bytes: record.encode() }));
+        let purpose = if step == Step::Prove { Purpose::Proof } else { Purpose::Write };
+        witness.exchange.send(self.now, purpose, Some(WitnessWrite { version, bytes: record.encode() }));
     }
 }
 
@@ -189,6 +206,8 @@ impl Node {
     fn confirm(&mut self, witness: &mut Witness, step: Step, record: WitnessRecord) {
         witness.confirmed = Some(record);
         witness.exchange.rest();
+        // Storage that creates an object may still refuse to replace it.
+        witness.exchange.has_written |= step != Step::Create;
         let (term, leads) = (self.persistent.current_term, matches!(self.role, Role::Leader(_)));
         match step {
             Step::Hold if leads && record.term == term => {
@@ -209,7 +228,7 @@ impl Node {
             }
             Step::Create => witness.new_object.exists(),
             Step::Release => self.membership.end_acting_alone(), // only a mutation has not ended it before
-            Step::Vote | Step::Hold | Step::Name => {}
+            Step::Vote | Step::Hold | Step::Name | Step::Prove => {}
         }
     }
 

@@ -31,7 +31,7 @@ fn health(statuses: [Option<StatusView>; 2], leader: Option<u64>) -> (Severity, 
 
 #[test]
 fn the_summary_of_a_pair_with_a_leader_says_what_to_do() {
-    use WitnessState::{Alone, Missing, Ready, Waiting};
+    use WitnessState::{Alarm, Alone, Missing, Ready, Waiting};
 
     let failed = PeerView { id: 2, match_index: 0, silent_ms: 9000, suspicion: 9.0, failed: true };
     let holder = || Some(StatusView { peers: vec![failed], ..node(1, Alone) });
@@ -49,6 +49,10 @@ fn the_summary_of_a_pair_with_a_leader_says_what_to_do() {
         (
             [Some(node(1, Alone)), Some(StatusView { disk_full: true, ..node(2, Ready) })],
             format!("{alone} The disk of node 2 is full."),
+        ),
+        (
+            [holder(), Some(StatusView { leader: None, ..node(2, Alarm) })],
+            "The witness, as node 2 sees it: the object was changed".to_owned(),
         ),
         ([Some(node(1, Ready)), Some(node(2, Missing))], "The witness, as node 2 sees it: the object is".to_owned()),
     ] {

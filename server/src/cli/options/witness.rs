@@ -23,7 +23,8 @@ pub struct WitnessArgs {
     /// no witness]
     #[arg(long, value_name = "URL")]
     pub witness: Option<String>,
-    /// Silence of the other node after which this one turns to the witness [default: 1s]
+    /// Silence of the other node after which this one turns to the witness. A follower waits half
+    /// a second longer [default: 1s]
     #[arg(long, value_name = "TIME")]
     pub witness_delay: Option<String>,
 }

@@ -38,8 +38,12 @@ pub struct WitnessStore {
     pub versions: Vec<Option<Vec<u8>>>,
     /// The requests on their way, oldest first.
     pub calls: Vec<WitnessCall>,
-    /// The number of writes that nodes have sent.
+    /// The number of writes that nodes have sent, without their proofs.
     pub writes: u64,
+    /// The number of writes that nodes have sent only to prove their access.
+    pub proofs: u64,
+    /// A node whose writes are all refused, as if their condition did not hold.
+    pub refused: Option<NodeId>,
     /// The error that all requests get, during an outage.
     pub outage: Option<String>,
     /// Whether [`Cluster::settle`] leaves requests unanswered.
@@ -79,6 +83,14 @@ impl WitnessStore {
         self.versions.push(bytes);
     }
 
+    /// Whether a write has the meaning of the version that it names.
+    fn is_proof(&self, write: &WitnessWrite) -> bool {
+        let meaning = |bytes: &[u8]| WitnessRecord::decode(bytes).map(|it| WitnessRecord { write: [0; 16], ..it });
+        let mut objects = (0..self.versions.len()).filter_map(|age| self.object(age));
+        let replaced = write.version.as_ref().and_then(|version| objects.find(|object| object.version == *version));
+        replaced.is_some_and(|object| meaning(&object.bytes) == meaning(&write.bytes))
+    }
+
     /// Drops the answers for a node that has crashed. Its writes may still land.
     pub(super) fn crashed(&mut self, id: NodeId) {
         self.calls.retain(|call| call.node != id || call.write.is_some());
@@ -111,7 +123,7 @@ impl Cluster {
         }
         let ignores_conditions = self.member(node).config.mutation == Some(Mutation::UnconditionalWrites);
         let holds = write.version == self.witness.object(0).map(|object| object.version) || ignores_conditions;
-        let lands = holds && self.witness.outage.is_none();
+        let lands = holds && self.witness.outage.is_none() && self.witness.refused != Some(node);
         if lands {
             self.witness.put(Some(write.bytes));
         }
@@ -153,7 +165,9 @@ impl Cluster {
     pub(super) fn take_witness_request(&mut self, id: NodeId) {
         let request = self.member_mut(id).node.as_mut().and_then(Node::take_witness_request);
         if let Some(WitnessRequest { number, write }) = request {
-            self.witness.writes += u64::from(write.is_some());
+            let is_proof = write.as_ref().is_some_and(|write| self.witness.is_proof(write));
+            self.witness.proofs += u64::from(is_proof);
+            self.witness.writes += u64::from(write.is_some() && !is_proof);
             self.witness.calls.push(WitnessCall { node: id, number: Some(number), write, answer: None });
         }
     }

@@ -76,7 +76,8 @@ impl Simulation<'_> {
         self.check_pace_of_time()?;
         self.check_failovers()?;
         self.wait_for("all members to apply the same", ELECTION, |simulation| simulation.have_equal_logs())?;
-        self.check_everything()
+        self.check_everything()?;
+        self.check_old_copy_of_witness()
     }
 
     /// Continues writes for a while with a bare majority. The other nodes have to catch up later.

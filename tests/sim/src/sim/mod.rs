@@ -71,7 +71,7 @@ use versions::OLD_LEVEL;
 
 /// The deliberate bugs by their names on the command line. A name such as `h01` is that of a known
 /// bug, which `ROWS` in `tests/core/hazards.rs` describes. The other names say what is broken.
-pub const MUTATIONS: [(&str, Mutation); 60] = [
+pub const MUTATIONS: [(&str, Mutation); 65] = [
     ("h01", Mutation::AckNamesOwnLast),
     ("h02", Mutation::TruncateAlways),
     ("h03", Mutation::CommitEarlierTerms),
@@ -131,6 +131,11 @@ pub const MUTATIONS: [(&str, Mutation); 60] = [
     ("witness-create-again", Mutation::ObjectCreatedAgain),
     ("witness-any-id", Mutation::AnyObjectCounts),
     ("witness-promise-while-voting", Mutation::PromiseDuringVoteWrite),
+    ("witness-ready-without-write", Mutation::ReadyWithoutWrite),
+    ("witness-ready-without-partner", Mutation::ReadyWithoutPartner),
+    ("witness-silence-delays-release", Mutation::SilenceDelaysRelease),
+    ("witness-no-alarm", Mutation::ContradictionIgnored),
+    ("witness-alarm-not-stored", Mutation::AloneCommitsForgotten),
     ("witness-lost-disk-votes", Mutation::LostDiskAsksWitness),
 ];
 

@@ -2,6 +2,8 @@
 //! are deleted or replaced, and nodes that start without the witness.
 
 mod failovers;
+mod old_copy;
+mod returns;
 
 use std::time::Duration;
 

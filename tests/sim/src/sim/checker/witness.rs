@@ -41,7 +41,7 @@ impl WitnessChecker {
                 return Err(format!("the witness's term falls from {} to {}", before.term, record.term));
             }
             Some(before) => {
-                coverage.hit_if(record.holder.is_none(), RarePath::Releases);
+                coverage.hit_if(record.holder.is_none() && !before.holder.is_none(), RarePath::Releases);
                 coverage.hit_if(!record.holder.is_none() && record.term == before.term, RarePath::Holds);
             }
             None if self.created.insert(record.id) => coverage.hit_if(self.created.len() > 1, RarePath::NewObjects),

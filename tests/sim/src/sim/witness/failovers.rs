@@ -49,15 +49,17 @@ impl Simulation<'_> {
             self.wait_for_write_at(survivor)?;
             self.coverage.hit(RarePath::Failovers);
             self.restart(victim)?;
+            self.disturb_return(victim, survivor)?;
         }
         self.wait_for("all members to follow one leader", ELECTION, Self::has_one_leader)
     }
 
     fn check_no_writes(&mut self, id: NodeId) -> CheckResult {
-        let before = self.cluster.witness.writes;
+        let sent = |simulation: &Self| simulation.cluster.witness.writes + simulation.cluster.witness.proofs;
+        let before = sent(self);
         self.propose_at(id, 8, 0.0)?;
         (0..3).try_for_each(|_| self.pause())?;
-        if self.cluster.witness.writes == before || self.has_slow_hardware() {
+        if sent(self) == before || self.has_slow_hardware() {
             return Ok(());
         }
         Err("a healthy pair has sent a write to its witness".to_owned())
