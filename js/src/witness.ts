@@ -4,6 +4,7 @@ import type * as exported from '../component/interfaces/amaters-cluster-witness.
 
 import { type Plain, plain } from './numbers.js';
 import { expectString, expectUint8Array } from './validate.js';
+import { AtomicityCheck, hasBytes, type Requests } from './witness-check.js';
 
 /**
  * One object of less than 100 bytes, which lets either of two nodes go on when the other one fails.
@@ -12,6 +13,9 @@ import { expectString, expectUint8Array } from './validate.js';
  * that a read has returned.** Otherwise both nodes may act alone, and acknowledged writes are lost.
  * Requests may fail, or take effect after they have failed. The messages of errors go to the log.
  * `signal` is aborted when the node no longer waits.
+ *
+ * Before its first write, a node checks the storage with rounds of parallel writes that don't change the
+ * object's meaning. It refuses storage that lets two of them replace the same version.
  */
 export interface Witness {
   /** Reads the object; `undefined` if it does not exist. */
@@ -20,6 +24,9 @@ export interface Witness {
    * Writes the object if its version is still `replaces`. If that is `undefined`, writes it only if it
    * does not exist. Resolves also if the condition does not hold. Don't repeat a failed write: the
    * node reads the object, and decides what to do.
+   *
+   * Resolve to `'written'` if the condition held. The node's check then also finds a write that was
+   * replaced before any read has shown it.
    */
   write(replaces: string | undefined, bytes: Uint8Array, signal: AbortSignal): Promise<unknown>;
 }
@@ -58,6 +65,9 @@ export type WitnessExports = typeof exported;
 
 type Outcome = Parameters<WitnessExports['found']>[1];
 
+/** The check of each node's storage. */
+const checks = new WeakMap<WitnessExports, AtomicityCheck>();
+
 /** The status of the witness; `undefined` if neither the node nor its cluster has one. */
 export const witnessStatus = (exports: WitnessExports | undefined): WitnessStatus | undefined =>
   plain(exports?.status());
@@ -69,31 +79,44 @@ export const witnessStatus = (exports: WitnessExports | undefined): WitnessStatu
 export function sendRequest(exports: WitnessExports, witness: Witness, later: (call: () => void) => void): void {
   const request = exports.takeRequest();
   if (!request) return;
-  void carryOut(witness, request.write).then((outcome) => later(() => exports.found(request.number, outcome)));
+  const check = checks.get(exports) ?? new AtomicityCheck();
+  checks.set(exports, check);
+  const requests: Requests = {
+    read: () => read(witness),
+    write: (replaces, bytes) => inTime((signal) => witness.write(replaces, bytes.slice(), signal)),
+  };
+  void carryOut(requests, request.write, check)
+    .then((val): Outcome => ({ tag: 'ok', val }), failed)
+    .then((outcome) => later(() => exports.found(request.number, outcome)));
 }
 
-async function carryOut(witness: Witness, write: exported.Replacement | undefined): Promise<Outcome> {
-  if (!write) return read(witness);
-  const writing = inTime((signal) => witness.write(write.version, write.bytes.slice(), signal));
-  const failure = await writing.then(() => undefined, failed);
-  const found = await read(witness);
-  // A write whose answer was lost has succeeded all the same.
-  const hasLanded = found.tag === 'ok' && found.val?.bytes.join() === write.bytes.join();
-  return failure && !hasLanded ? failure : found;
-}
-
-async function read(witness: Witness): Promise<Outcome> {
+async function carryOut(
+  requests: Requests,
+  write: exported.Replacement | undefined,
+  check: AtomicityCheck,
+): Promise<WitnessObject | undefined> {
+  if (!write) return requests.read();
+  check.verdict();
+  const version = write.version && (await check.finish(requests, write.version));
+  if (write.version && !version) return requests.read();
   try {
-    const found = await inTime((signal) => witness.read(signal));
-    if (found === undefined || found === null) return { tag: 'ok', val: undefined };
-    const version = expectString('the version that witness.read() returned', found.version);
-    const bytes = expectUint8Array('the content that witness.read() returned', found.bytes);
-    if (!version)
-      throw new TypeError('the version that witness.read() returned is empty: expected an ETag or the like');
-    return { tag: 'ok', val: { version, bytes: new Uint8Array(bytes) } };
+    await requests.write(version, write.bytes);
   } catch (error) {
-    return failed(error);
+    // A write whose answer was lost has succeeded all the same.
+    const found = await requests.read().catch(() => undefined);
+    if (hasBytes(found, write.bytes)) return found;
+    throw error;
   }
+  return requests.read();
+}
+
+async function read(witness: Witness): Promise<WitnessObject | undefined> {
+  const found = await inTime((signal) => witness.read(signal));
+  if (found === undefined || found === null) return undefined;
+  const version = expectString('the version that witness.read() returned', found.version);
+  const bytes = expectUint8Array('the content that witness.read() returned', found.bytes);
+  if (!version) throw new TypeError('the version that witness.read() returned is empty: expected an ETag or the like');
+  return { version, bytes: new Uint8Array(bytes) };
 }
 
 function inTime<T>(request: (signal: AbortSignal) => Promise<T>): Promise<T> {

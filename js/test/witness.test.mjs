@@ -52,6 +52,18 @@ async function goesOnAlone(node) {
   assert.match(node.status().witness.text, new RegExp(`^node ${node.id} acts alone since term`));
 }
 
+const overwrite = async (object, bytes) => object.write((await object.read())?.version, bytes);
+
+const FAULTY_WRITES = {
+  'ignores conditions': (object, _, bytes) => overwrite(object, bytes),
+  async 'checks first and writes later'(object, replaces, bytes) {
+    if ((await object.read())?.version !== replaces) return 'conflict';
+    await new Promise(setImmediate);
+    await overwrite(object, bytes);
+    return 'written';
+  },
+};
+
 describe('a pair with a witness', { concurrency: true }, () => {
   for (const isLeader of [true, false]) {
     test(`goes on without its ${isLeader ? 'leader' : 'follower'}`, async (t) => {
@@ -77,6 +89,17 @@ describe('a pair with a witness', { concurrency: true }, () => {
     read = object.read;
     await goesOnAlone(node);
   });
+
+  for (const [fault, write] of Object.entries(FAULTY_WRITES)) {
+    test(`refuses storage that ${fault}`, async (t) => {
+      const object = memoryWitness();
+      const witness = { read: object.read, write: (replaces, bytes) => write(object, replaces, bytes) };
+      const nodes = await pair(t, (options) => RaftNode.start({ ...options, witness }));
+      await until('a node refuses it', () => nodes.some((node) => /one atomic step/.test(node.status().witness.text)));
+      assert(nodes.every((node) => node.status().witness.state !== 'ready'));
+      await propose(nodes[0], 'both');
+    });
+  }
 
   test('works with the example of the README', async (t) => {
     const readme = readFileSync('node_modules/ukehi/README.md', 'utf8');

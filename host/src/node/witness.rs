@@ -11,7 +11,7 @@ use super::effects::EffectHandler;
 use super::inbox::Inbox;
 use super::own_runtime::OwnRuntime;
 use crate::engine::{Engine, EngineError};
-use crate::witness::{AnyWitness, WitnessOutcome, WitnessRequest, WitnessStatus};
+use crate::witness::{AnyWitness, AtomicityCheck, WitnessOutcome, WitnessRequest, WitnessStatus};
 
 type NodeEngine<'a> = dyn Engine<EffectHandler> + Send + 'a;
 
@@ -26,6 +26,7 @@ pub(crate) enum WitnessInput {
 /// A node's witness, and the thread of its requests.
 pub(crate) struct WitnessLink {
     witness: Arc<dyn AnyWitness>,
+    check: Arc<AtomicityCheck>,
     delay: Duration,
     inbox: Arc<Inbox>,
     requests: Requests,
@@ -42,7 +43,7 @@ impl WitnessLink {
         let (requests, (_running, ended)) = (runtime.get().handle().clone(), oneshot::channel());
         let run = move || _ = runtime.get().block_on(ended); // always an error: the sender is only dropped
         std::thread::Builder::new().name("witness".to_owned()).spawn(run).map_err(failed)?;
-        Ok(Self { witness, delay, inbox, requests, instance: 0, _running })
+        Ok(Self { witness, check: Arc::default(), delay, inbox, requests, instance: 0, _running })
     }
 
     /// Lets a new instance of the core use the witness.
@@ -55,7 +56,8 @@ impl WitnessLink {
     pub(super) fn send_request(&self, engine: &mut NodeEngine<'_>) -> Result<(), EngineError> {
         let Some(WitnessRequest { number, write }) = engine.take_witness_request()? else { return Ok(()) };
         let (witness, inbox, instance) = (Arc::clone(&self.witness), Arc::clone(&self.inbox), self.instance);
-        let request = self.requests.spawn(async move { witness.carry_out(write).await });
+        let check = Arc::clone(&self.check);
+        let request = self.requests.spawn(async move { witness.carry_out(write, &check).await });
         self.requests.spawn(async move {
             let outcome = request.await.unwrap_or_else(|_| Err("the code of the witness has panicked".to_owned()));
             inbox.put(|contents| contents.witness.push(WitnessInput::Found { instance, number, outcome }));

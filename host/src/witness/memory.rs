@@ -50,4 +50,8 @@ impl Witness for MemoryWitness {
         register.object = Some(WitnessObject { version: register.writes.to_string(), bytes: bytes.to_vec() });
         Ok(WriteOutcome::Written)
     }
+
+    fn is_known_to_be_atomic(&self) -> bool {
+        true
+    }
 }

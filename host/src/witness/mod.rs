@@ -1,5 +1,6 @@
 //! The witness: one small object in storage with conditional writes, which lets either of two
-//! nodes go on when the other one fails. While both run, the object is not written.
+//! nodes go on when the other one fails. While both run, each writes it only after its start, to
+//! prove that it can.
 //!
 //! Give both nodes the same object with [`RaftNodeBuilder::witness`](crate::RaftNodeBuilder::witness).
 //! The crate `ukehi-witness` has one in S3, GCS, Azure or an HTTP server. Implement [`Witness`] for
@@ -30,6 +31,7 @@
 //! # Ok::<(), RaftError>(())
 //! ```
 
+mod atomicity;
 mod memory;
 mod metrics;
 mod request;
@@ -37,6 +39,7 @@ mod request;
 pub use amaters_cluster_core::witness::{
     DEFAULT_DELAY, MAX_DELAY, WitnessObject, WitnessRequest, WitnessState, WitnessStatus, WitnessWrite,
 };
+pub(crate) use atomicity::AtomicityCheck;
 pub use memory::MemoryWitness;
 pub use metrics::witness_metrics;
 pub(crate) use request::{AnyWitness, WitnessOutcome};
@@ -51,6 +54,10 @@ pub type WitnessError = Box<dyn std::error::Error + Send + Sync>;
 /// **The storage must check the condition and write in one atomic step, and must never lose a write
 /// that a read has returned.** Otherwise both nodes may act alone, and acknowledged writes are lost.
 /// Requests may fail, or take effect after they have failed. Reads may be stale.
+///
+/// Before its first write, a node checks the storage with rounds of parallel writes that don't change
+/// the object's meaning. It refuses storage that answers [`WriteOutcome::Written`] to two writes of one
+/// version. A round counts only if the other writes return [`WriteOutcome::Conflict`], and no error.
 ///
 /// The methods run on a tokio runtime with one thread, which the node starts for them. Several may
 /// run at once, and each is dropped after 15 s. Move blocking calls to
@@ -69,6 +76,12 @@ pub trait Witness: Send + Sync + 'static {
         replaces: Option<&str>,
         bytes: &[u8],
     ) -> impl Future<Output = Result<WriteOutcome, WitnessError>> + Send;
+
+    /// Whether the node may skip its rounds of parallel writes, since the storage's maker guarantees
+    /// atomic conditions. By default, it may not.
+    fn is_known_to_be_atomic(&self) -> bool {
+        false
+    }
 }
 
 /// The answer to a conditional write.

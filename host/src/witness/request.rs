@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Witness, WitnessError, WitnessObject, WitnessWrite};
+use super::{AtomicityCheck, Witness, WitnessError, WitnessObject, WitnessWrite};
 use crate::engine::in_one_line;
 use crate::error::with_causes;
 
@@ -16,15 +16,22 @@ const TIME_LIMIT: Duration = Duration::from_secs(15);
 /// What the read has found, or why the request has failed.
 pub(crate) type WitnessOutcome = Result<Option<WitnessObject>, String>;
 
+type Request<'a> = Pin<Box<dyn Future<Output = WitnessOutcome> + Send + 'a>>;
+
 /// A [`Witness`] whose type is not known.
 pub(crate) trait AnyWitness: Send + Sync {
-    fn carry_out(&self, write: Option<WitnessWrite>) -> Pin<Box<dyn Future<Output = WitnessOutcome> + Send + '_>>;
+    fn carry_out<'a>(&'a self, write: Option<WitnessWrite>, check: &'a AtomicityCheck) -> Request<'a>;
 }
 
 impl<W: Witness> AnyWitness for W {
-    fn carry_out(&self, write: Option<WitnessWrite>) -> Pin<Box<dyn Future<Output = WitnessOutcome> + Send + '_>> {
+    fn carry_out<'a>(&'a self, write: Option<WitnessWrite>, check: &'a AtomicityCheck) -> Request<'a> {
         Box::pin(async move {
-            let Some(WitnessWrite { version, bytes }) = write else { return in_time(self.read()).await };
+            let Some(WitnessWrite { mut version, bytes }) = write else { return in_time(self.read()).await };
+            check.verdict()?;
+            if let Some(read) = version {
+                let Some(checked) = check.finish(self, read).await? else { return in_time(self.read()).await };
+                version = Some(checked);
+            }
             let written = in_time(self.write(version.as_deref(), &bytes)).await;
             let found = in_time(self.read()).await;
             // A write whose answer was lost has succeeded all the same.
@@ -37,7 +44,7 @@ impl<W: Witness> AnyWitness for W {
     }
 }
 
-async fn in_time<T>(request: impl Future<Output = Result<T, WitnessError>>) -> Result<T, String> {
+pub(super) async fn in_time<T>(request: impl Future<Output = Result<T, WitnessError>>) -> Result<T, String> {
     match timeout(TIME_LIMIT, request).await {
         Ok(answer) => answer.map_err(|error| in_one_line(&with_causes(error.as_ref())).into_owned()),
         Err(_) => Err(format!("no answer within {} s", TIME_LIMIT.as_secs())),
@@ -69,7 +76,8 @@ mod tests {
     }
 
     async fn create(witness: &dyn AnyWitness, bytes: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        let found = witness.carry_out(Some(WitnessWrite { version: None, bytes: bytes.to_vec() })).await?;
+        let write = WitnessWrite { version: None, bytes: bytes.to_vec() };
+        let found = witness.carry_out(Some(write), &AtomicityCheck::default()).await?;
         Ok(found.map(|object| object.bytes))
     }
 
@@ -86,6 +94,6 @@ mod tests {
         assert_eq!(create(&witness, b"first").await, Ok(Some(b"first".to_vec())));
         assert_eq!(create(&witness, b"second").await, Ok(Some(b"first".to_vec())));
         witness.set_down(true);
-        assert_eq!(witness.carry_out(None).await, Err("the witness is down".to_owned()));
+        assert_eq!(witness.carry_out(None, &AtomicityCheck::default()).await, Err("the witness is down".to_owned()));
     }
 }

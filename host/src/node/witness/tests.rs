@@ -88,6 +88,29 @@ fn a_faulty_witness_does_not_stop_a_pair() {
     wait_for("a write of both", || nodes[0].propose("SET key value").ok());
 }
 
+/// Accepts each write, whatever version it names.
+#[derive(Clone, Default)]
+struct Unconditional(MemoryWitness);
+
+impl Witness for Unconditional {
+    async fn read(&self) -> Result<Option<WitnessObject>, WitnessError> {
+        self.0.read().await
+    }
+
+    async fn write(&self, _: Option<&str>, bytes: &[u8]) -> Result<WriteOutcome, WitnessError> {
+        let present = self.read().await?.map(|object| object.version);
+        self.0.write(present.as_deref(), bytes).await
+    }
+}
+
+#[test]
+fn both_nodes_refuse_own_storage_that_ignores_conditions() {
+    for node in &pair(&|| EngineKind::Native, &Unconditional::default()) {
+        let status = wait_for_status(node, "the node refuses it", |it| it.to_string().contains("one atomic step"));
+        assert_ne!(status.state, WitnessState::Ready);
+    }
+}
+
 #[test]
 fn a_wrong_delay_is_refused_and_a_node_without_a_witness_has_no_status() {
     for engine in engines() {
