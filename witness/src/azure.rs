@@ -3,18 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use object_store::azure::{AzureConfigKey as Key, MicrosoftAzure, MicrosoftAzureBuilder};
+use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
 
 use crate::OpenError;
-use crate::bucket::{client_settings, no_retries};
-use crate::environment::Environment;
+use crate::bucket::{Bucket, client_settings, no_retries, secure_host};
+use crate::environment::{Environment, is_true};
 use crate::ini::read_section;
+use crate::proxy::Proxy;
+
+/// The domains of Microsoft's own endpoints.
+const DOMAINS: [&str; 3] = [".blob.core.windows.net", ".blob.core.usgovcloudapi.net", ".blob.core.chinacloudapi.cn"];
 
 /// Settings of the command line: `NAME` in the section `storage`, or `AZURE_STORAGE_NAME`.
 const OF_COMMAND_LINE: [(&str, Key); 3] =
     [("account", Key::AccountName), ("key", Key::AccessKey), ("sas_token", Key::SasKey)];
 
-pub(crate) fn open(container: &str, environment: &Environment) -> Result<MicrosoftAzure, OpenError> {
+pub(crate) fn open(container: &str, environment: &Environment) -> Result<Bucket, OpenError> {
     let in_variables = |name: &str| environment.get(&format!("AZURE_STORAGE_{}", name.to_ascii_uppercase()));
     let builder = with_command_line(MicrosoftAzureBuilder::new(), in_variables);
     let mut builder =
@@ -29,16 +33,22 @@ pub(crate) fn open(container: &str, environment: &Environment) -> Result<Microso
     {
         builder = with_command_line(builder, |name| values.get(name).map(String::as_str));
     }
-    if builder.get_config_value(&Key::AccountName).is_none() {
+    let Some(account) = builder.get_config_value(&Key::AccountName) else {
         let reason = "no storage account is named: set AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING";
         return Err(OpenError::Settings(reason.to_owned()));
-    }
-    let client = client_settings(builder.get_config_value(&Key::Endpoint).as_deref())?;
+    };
+    let endpoint = builder.get_config_value(&Key::Endpoint);
+    let client = client_settings(endpoint.as_deref())?;
+    let endpoint = endpoint.unwrap_or_else(|| format!("https://{account}{}", DOMAINS[0]));
+    let is_at_provider = secure_host(&endpoint).is_some_and(|host| DOMAINS.iter().any(|it| host.ends_with(it)))
+        && !builder.get_config_value(&Key::UseEmulator).is_some_and(|it| is_true(&it));
+    let proxy = Proxy::for_server(&endpoint, |key| builder.get_config_value(&Key::Client(key)));
     let builder = client.into_iter().fold(builder, |it, (key, value)| it.with_config(Key::Client(key), value));
-    builder.with_container_name(container).with_retry(no_retries()).build().map_err(|error| {
+    let store = builder.with_container_name(container).with_retry(no_retries()).build().map_err(|error| {
         let reason = OpenError::of_client(&error);
         OpenError::Settings(format!("{reason}. Check the variables that begin with AZURE_"))
-    })
+    })?;
+    Ok(Bucket { store: Box::new(store), is_at_provider, proxy })
 }
 
 fn with_command_line<'a>(

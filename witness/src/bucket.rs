@@ -1,16 +1,29 @@
 //! An object in a bucket of S3, GCS or Azure.
 
 use amaters_cluster::witness::{Witness, WitnessError, WitnessObject, WriteOutcome};
+use object_store::client::HttpError;
 use object_store::path::Path;
 use object_store::{ClientConfigKey, Error, GetOptions, ObjectStore, PutMode, RetryConfig, UpdateVersion};
 use reqwest::{StatusCode, Url};
 
-use crate::error::{first_cause, refused, strong_etag, too_large};
+use crate::error::{Busy, first_cause, refused, strong_etag, too_large, unanswered};
+use crate::proxy::Proxy;
 use crate::{IDLE_CONNECTION, MAX_OBJECT_BYTES, OpenError, WitnessUrl};
 
 /// Separates the ETag, which S3 and Azure compare, from the generation, which GCS compares. Both
 /// come from HTTP headers, which have no line breaks.
 const SEPARATOR: char = '\n';
+
+/// A version that no object has: an ETag in the form of S3's, and a generation in the form of GCS's.
+pub(crate) const WRONG_VERSION: &str = "\"00000000000000000000000000000000\"\n1000000000000001";
+
+/// A client for a bucket.
+pub(crate) struct Bucket {
+    pub(crate) store: Box<dyn ObjectStore>,
+    /// Whether it is at its provider's own endpoint, which is known to honour conditions.
+    pub(crate) is_at_provider: bool,
+    pub(crate) proxy: Proxy,
+}
 
 pub(crate) struct BucketObject {
     store: Box<dyn ObjectStore>,
@@ -18,9 +31,9 @@ pub(crate) struct BucketObject {
 }
 
 impl BucketObject {
-    pub(crate) fn new(store: impl ObjectStore, url: &WitnessUrl) -> Result<Self, OpenError> {
+    pub(crate) fn new(store: Box<dyn ObjectStore>, url: &WitnessUrl) -> Result<Self, OpenError> {
         let path = Path::from_url_path(url.with_secrets().path()).map_err(|error| OpenError::Url(error.to_string()))?;
-        Ok(Self { store: Box::new(store), path })
+        Ok(Self { store, path })
     }
 }
 
@@ -48,6 +61,7 @@ impl Witness for BucketObject {
         });
         match self.store.put_opts(&self.path, bytes.to_vec().into(), mode.into()).await {
             Ok(_) => Ok(WriteOutcome::Written),
+            Err(error @ Error::AlreadyExists { .. }) if is_busy(&error) => Err(Busy.into()),
             Err(error @ (Error::Precondition { .. } | Error::AlreadyExists { .. })) if !lacks_bucket(&error) => {
                 Ok(WriteOutcome::Conflict)
             }
@@ -79,6 +93,17 @@ pub(crate) fn parse_endpoint(endpoint: &str) -> Result<Url, OpenError> {
     })
 }
 
+/// The host of an endpoint with TLS.
+pub(crate) fn secure_host(endpoint: &str) -> Option<String> {
+    parse_endpoint(endpoint).ok().filter(|url| url.scheme() == "https")?.host_str().map(str::to_owned)
+}
+
+/// Azure also answers a false `If-None-Match` with 409.
+fn is_busy(error: &Error) -> bool {
+    let cause = first_cause(error);
+    status_in(&cause) == Some(StatusCode::CONFLICT) && error_code(&cause) != Some("BlobAlreadyExists")
+}
+
 fn lacks_bucket(error: &Error) -> bool {
     matches!(error_code(&first_cause(error)), Some("NoSuchBucket" | "ContainerNotFound"))
 }
@@ -87,14 +112,22 @@ fn lacks_bucket(error: &Error) -> bool {
 /// request's token there. `object_store` gives status and body only as text.
 fn in_words(error: &Error) -> WitnessError {
     let cause = first_cause(error);
-    let status = cause.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<StatusCode>().ok());
-    match status {
+    match status_in(&cause) {
         Some(status) => refused(status, error_code(&cause)),
         None if cause.contains("redirect without LOCATION") => {
             "the bucket is in another region: set AWS_REGION to that one".into()
         }
+        None if has_http_cause(error) => unanswered(cause),
         None => cause.into(),
     }
+}
+
+fn has_http_cause(error: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| (*error).source()).any(|cause| cause.is::<HttpError>())
+}
+
+fn status_in(cause: &str) -> Option<StatusCode> {
+    cause.split_once("status code: ")?.1.get(..3)?.parse().ok()
 }
 
 fn error_code(body: &str) -> Option<&str> {

@@ -30,3 +30,8 @@ impl Environment {
         self.get(variable).map(PathBuf::from).or_else(|| Some(PathBuf::from(home()?).join(in_home)))
     }
 }
+
+/// Whether a setting is switched on, by any of the words that `object_store` takes for that.
+pub(crate) fn is_true(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
+}

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::PathBuf;
 
-use amaters_cluster::witness::WitnessError;
+use amaters_cluster::witness::{WitnessError, WriteOutcome};
 use reqwest::StatusCode;
 
 /// Why a witness can't be opened.
@@ -39,6 +39,32 @@ impl OpenError {
     }
 }
 
+/// A request has not reached the server, or its answer was lost.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unreached(String);
+
+/// A write was refused because of another one at the same time. It has changed nothing, but the
+/// server may not have looked at its condition.
+#[derive(Debug, thiserror::Error)]
+#[error("the server answered 409 Conflict, since it was busy with another write")]
+pub(crate) struct Busy;
+
+/// Takes a write that the server was too [`Busy`] for as a conflict.
+pub(crate) fn busy_as_conflict(error: WitnessError) -> Result<WriteOutcome, WitnessError> {
+    if error.is::<Busy>() { Ok(WriteOutcome::Conflict) } else { Err(error) }
+}
+
+/// Describes a request without an answer.
+pub(crate) fn unanswered(cause: String) -> WitnessError {
+    if cause.contains("UnknownIssuer") {
+        return "the server's certificate is from an unknown authority: name the file with that authority's \
+                certificate in SSL_CERT_FILE, or for s3:// in AWS_CA_BUNDLE"
+            .into();
+    }
+    Unreached(cause).into()
+}
+
 /// The error that caused all others. The others only add the URL, whose query may be secret.
 pub(crate) fn first_cause(error: &(dyn Error + 'static)) -> String {
     std::iter::successors(Some(error), |error| (*error).source()).last().unwrap_or(error).to_string()
@@ -57,7 +83,9 @@ pub(crate) fn refused(status: StatusCode, code: Option<&str>) -> WitnessError {
         _ => "",
     };
     let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
-    format!("the server answered {status}{code}{advice}").into()
+    let text = format!("the server answered {status}{code}{advice}");
+    // A proxy answers so in the server's place.
+    if matches!(status.as_u16(), 407 | 502 | 504) { Unreached(text).into() } else { text.into() }
 }
 
 pub(crate) fn too_large() -> WitnessError {

@@ -12,12 +12,12 @@
 //!
 //! | URL | credentials, from the first source that has them |
 //! |---|---|
-//! | `s3://BUCKET/NAME` | `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; the profile `AWS_PROFILE` in `~/.aws`; the role of the pod, container or machine. `AWS_ENDPOINT_URL` names another provider, or your own server |
+//! | `s3://BUCKET/NAME` | `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; the profile `AWS_PROFILE` in `~/.aws`; the role of the pod, container or machine. `AWS_ENDPOINT_URL` names another provider, or your own server, and `AWS_CA_BUNDLE` a private authority |
 //! | `gs://BUCKET/NAME` | `GOOGLE_APPLICATION_CREDENTIALS`; gcloud's default credentials; the machine's service account |
 //! | `az://CONTAINER/NAME` | `AZURE_STORAGE_CONNECTION_STRING`, or `AZURE_STORAGE_ACCOUNT` with a key, a SAS token or a service principal; `~/.azure/config`; the managed identity |
 //! | `https://HOST/PATH`, `http://HOST/PATH` | `USER:PASSWORD@` before the host, or a query |
 //!
-//! No request is repeated here: a repeated write could create an object again that was deleted in
+//! No failed request is repeated here: a repeated write could create an object again that was deleted in
 //! the meantime. Errors contain no credentials.
 
 mod aws;
@@ -29,6 +29,7 @@ mod error;
 mod google;
 mod http;
 mod ini;
+mod proxy;
 #[cfg(test)]
 mod tests;
 mod url;
@@ -38,11 +39,12 @@ use std::time::Duration;
 
 use amaters_cluster::witness::{Witness, WitnessError, WitnessObject, WriteOutcome};
 
-use bucket::BucketObject;
+use bucket::{Bucket, BucketObject};
 use conditions::Checked;
 use environment::Environment;
 pub use error::OpenError;
 use http::HttpObject;
+use proxy::Proxy;
 use url::Scheme;
 pub use url::WitnessUrl;
 
@@ -57,13 +59,14 @@ const MAX_OBJECT_BYTES: u64 = 1024;
 pub struct RemoteWitness {
     url: WitnessUrl,
     object: Object,
+    proxy: Proxy,
 }
 
 enum Object {
-    /// At Amazon, Google or Microsoft, which are known to honour conditions.
+    /// At Amazon, Cloudflare, Google or Microsoft, which are known to honour conditions.
     Cloud(BucketObject),
-    /// At another server with the protocol of S3.
-    OtherS3(Checked<BucketObject>),
+    /// At another server with one of their protocols.
+    OtherBucket(Checked<BucketObject>),
     Http(Checked<HttpObject>),
 }
 
@@ -89,36 +92,46 @@ impl RemoteWitness {
         variables: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Self, OpenError> {
         let environment = Environment::new(variables);
-        let object = match url.scheme() {
-            Scheme::S3 => {
-                let settings = aws::Settings::read(&environment)?;
-                let is_amazon = settings.is_amazon();
-                let object = BucketObject::new(settings.open(url.bucket())?, url)?;
-                if is_amazon { Object::Cloud(object) } else { Object::OtherS3(Checked::new(object)) }
+        let Bucket { store, is_at_provider, proxy } = match url.scheme() {
+            Scheme::S3 => aws::Settings::read(&environment)?.open(url.bucket())?,
+            Scheme::Google => google::open(url.bucket(), &environment)?,
+            Scheme::Azure => azure::open(url.bucket(), &environment)?,
+            Scheme::Http => {
+                let object = Object::Http(Checked::new(HttpObject::new(url)?, http::WRONG_VERSION));
+                return Ok(Self { url: url.clone(), object, proxy: Proxy::for_server(&url.to_string(), |_| None) });
             }
-            Scheme::Google => Object::Cloud(BucketObject::new(google::open(url.bucket(), &environment)?, url)?),
-            Scheme::Azure => Object::Cloud(BucketObject::new(azure::open(url.bucket(), &environment)?, url)?),
-            Scheme::Http => Object::Http(Checked::new(HttpObject::new(url)?)),
         };
-        Ok(Self { url: url.clone(), object })
+        let object = BucketObject::new(store, url)?;
+        let object = if is_at_provider {
+            Object::Cloud(object)
+        } else {
+            Object::OtherBucket(Checked::new(object, bucket::WRONG_VERSION))
+        };
+        Ok(Self { url: url.clone(), object, proxy })
     }
 }
 
 impl Witness for RemoteWitness {
     async fn read(&self) -> Result<Option<WitnessObject>, WitnessError> {
-        match &self.object {
+        let found = match &self.object {
             Object::Cloud(object) => object.read().await,
-            Object::OtherS3(object) => object.read().await,
+            Object::OtherBucket(object) => object.read().await,
             Object::Http(object) => object.read().await,
-        }
+        };
+        found.map_err(|error| self.proxy.explain(error))
     }
 
     async fn write(&self, replaces: Option<&str>, bytes: &[u8]) -> Result<WriteOutcome, WitnessError> {
-        match &self.object {
-            Object::Cloud(object) => object.write(replaces, bytes).await,
-            Object::OtherS3(object) => object.write(replaces, bytes).await,
+        let outcome = match &self.object {
+            Object::Cloud(object) => object.write(replaces, bytes).await.or_else(error::busy_as_conflict),
+            Object::OtherBucket(object) => object.write(replaces, bytes).await,
             Object::Http(object) => object.write(replaces, bytes).await,
-        }
+        };
+        outcome.map_err(|error| self.proxy.explain(error))
+    }
+
+    fn is_known_to_be_atomic(&self) -> bool {
+        matches!(self.object, Object::Cloud(_))
     }
 }
 

@@ -2,6 +2,7 @@
 //! their own, so that no library looks for those of a cloud.
 
 mod credentials;
+mod routes;
 mod server;
 
 use server::{Fault, Server};
@@ -80,18 +81,63 @@ async fn no_write_is_repeated() {
 
 #[tokio::test]
 async fn a_server_that_ignores_a_condition_is_refused_by_both_nodes() {
+    let any = "ignores If-Match or If-None-Match";
+    let faults = [
+        (Fault::IgnoresHeader("if-match"), any),
+        (Fault::IgnoresHeader("if-none-match"), any),
+        (Fault::IgnoresIfMatch { exists: true }, any),
+        (Fault::IgnoresIfMatch { exists: false }, "while the object does not exist, as older versions of MinIO do"),
+    ];
+    let cases = ["s3", "az", "http"].into_iter().flat_map(|scheme| faults.map(|fault| (scheme, fault)));
+    for (scheme, (fault, reason)) in cases.chain([("gs", (Fault::IgnoresHeader("x-goog-if-generation-match"), any))]) {
+        let server = Server::start(fault);
+        let said = open(scheme, &server).write(None, b"one").await.expect_err(scheme).to_string();
+        assert!(said.contains(reason), "{scheme}, {fault:?}: {said}");
+        assert_eq!(failure(&open(scheme, &server)).await, said);
+    }
+}
+
+#[tokio::test]
+async fn a_check_without_a_definite_answer_is_made_again() {
+    let busy = "<Error><Code>ConditionalRequestConflict</Code></Error>";
     for scheme in ["s3", "http"] {
-        for fault in [
-            Fault::IgnoresHeader("if-match"),
-            Fault::IgnoresHeader("if-none-match"),
-            Fault::IgnoresIfMatch { exists: true },
-            Fault::IgnoresIfMatch { exists: false },
-        ] {
+        for fault in [Fault::AnswersWrites(409, busy), Fault::AnswersWrites(503, "")] {
             let server = Server::start(fault);
-            let said = open(scheme, &server).write(None, b"one").await.expect_err(scheme).to_string();
-            assert!(said.contains("ignores If-Match or If-None-Match"), "{fault:?}: {said}");
-            assert_eq!(failure(&open(scheme, &server)).await, said);
+            server.state().object = Some(b"one".to_vec());
+            let witness = open(scheme, &server);
+            let version = found(&witness).await.version;
+            witness.write(Some(&version), b"two").await.expect_err("the check has no result");
+            server.state().fault = Fault::IgnoresHeader("if-none-match");
+            let said = witness.write(Some(&version), b"two").await.expect_err(scheme).to_string();
+            assert!(said.contains("ignores If-Match or If-None-Match"), "{scheme}, {fault:?}: {said}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_wants_no_quotes_works_if_it_compares_etags_without_them() {
+    for scheme in ["s3", "http"] {
+        let server = Server::start(Fault::WantsNoQuotes { checks_others: true });
+        let witness = open(scheme, &server);
+        witness.write(None, b"one").await.expect(scheme);
+        for bytes in [b"two", b"six"] {
+            let version = found(&witness).await.version;
+            assert_eq!(witness.write(Some(&version), bytes).await.expect(scheme), WriteOutcome::Written);
+            assert_eq!(witness.write(Some(&version), b"late").await.expect(scheme), WriteOutcome::Conflict);
+        }
+        server.state().fault = Fault::WantsNoQuotes { checks_others: false };
+        let version = found(&witness).await.version;
+        let said = open(scheme, &server).write(Some(&version), b"ten").await.expect_err(scheme).to_string();
+        assert!(said.contains("ignores If-Match"), "{said}");
+    }
+}
+
+#[tokio::test]
+async fn a_missing_folder_is_named() {
+    for status in [404, 409] {
+        let server = Server::start(Fault::AnswersWrites(status, ""));
+        let said = open("http", &server).write(None, b"one").await.expect_err("there is no folder").to_string();
+        assert!(said.ends_with("create the object's folder, or correct its path"), "{said}");
     }
 }
 

@@ -113,3 +113,35 @@ fn incomplete_settings_are_explained() {
         assert!(said.contains(reason), "{said}");
     }
 }
+
+/// Only settings are read: no client is built, so nothing can connect to the machine's metadata service.
+#[test]
+fn without_a_complete_source_of_credentials_a_disabled_metadata_service_is_an_error() {
+    let home = home_with(&[(".aws/config", "[profile half]\nweb_identity_token_file=token")]);
+    let usual = [("HOME", home.path().to_str().expect("the path is text")), ("AWS_EC2_METADATA_DISABLED", "TRUE")];
+    let read =
+        |variables: &[(&str, &str)]| aws::Settings::read(&Environment::new([&usual, variables].concat())).map(drop);
+    let (token, role) = (("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "role"));
+    let uri = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://localhost/credentials");
+    for variables in [
+        &[][..],
+        &[token],
+        &[uri],
+        &[("AWS_PROFILE", "half")],
+        &[("AWS_SKIP_SIGNATURE", "false")],
+        &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://localhost")],
+        &[("AWS_METADATA_ENDPOINT", "http://localhost"), ("AWS_ENDPOINT_URL", "http://localhost")],
+    ] {
+        let said = read(variables).expect_err("it would ask the machine").to_string();
+        assert!(said.contains("AWS_EC2_METADATA_DISABLED forbids"), "{variables:?}: {said}");
+    }
+    for variables in [
+        &[token, role][..],
+        &[("AWS_PROFILE", "half"), role],
+        &[uri, ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "token")],
+        &[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/credentials")],
+        &[("AWS_SKIP_SIGNATURE", "true")],
+    ] {
+        assert!(read(variables).is_ok(), "{variables:?}");
+    }
+}

@@ -1,12 +1,12 @@
 //! A server on loopback with one object, which understands the conditions of all four protocols.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 pub(super) struct Server {
-    /// `http://127.0.0.1:PORT`
+    /// `http://127.0.0.1:PORT`, or the same with `https`.
     pub(super) url: String,
     state: Arc<Mutex<State>>,
 }
@@ -28,6 +28,12 @@ pub(super) enum Fault {
     IgnoresIfMatch {
         exists: bool,
     },
+    /// Refuses an ETag in quotes. With `checks_others` off, it accepts any without them.
+    WantsNoQuotes {
+        checks_others: bool,
+    },
+    /// Answers each write so, and reads as usual.
+    AnswersWrites(u16, &'static str),
     Etag(&'static str),
     Answers(u16, &'static str),
     /// Carries out a write, and closes the connection without an answer.
@@ -43,15 +49,22 @@ pub(super) struct Request {
 
 impl Server {
     pub(super) fn start(fault: Fault) -> Self {
+        Self::start_with(fault, None)
+    }
+
+    pub(super) fn start_with(fault: Fault, tls: Option<Arc<rustls::ServerConfig>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}", listener.local_addr().expect("it is bound"));
         let state = Arc::new(Mutex::new(State { fault, ..State::default() }));
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
-            for mut connection in listener.incoming().flatten() {
-                let request = Request::read(&connection);
-                let answer = shared.lock().expect("no test panics with the lock").answer(request);
-                let _ = connection.write_all(&answer); // the client may have left
+            for connection in listener.incoming().flatten() {
+                // The client may have left.
+                let _ = match tls.clone().map(|tls| rustls::ServerConnection::new(tls).expect("it is complete")) {
+                    Some(tls) => serve(rustls::StreamOwned::new(tls, connection), &shared),
+                    None => serve(connection, &shared),
+                };
             }
         });
         Self { url, state }
@@ -67,8 +80,17 @@ impl Server {
     }
 }
 
+fn serve(mut connection: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
+    let request = Request::read(&mut connection);
+    if request.line.is_empty() {
+        return Ok(());
+    }
+    let answer = state.lock().expect("no test panics with the lock").answer(request);
+    connection.write_all(&answer)
+}
+
 impl Request {
-    fn read(connection: &TcpStream) -> Self {
+    fn read(connection: impl Read) -> Self {
         let mut reader = BufReader::new(connection);
         let mut lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
         let line = lines.next().unwrap_or_default().replace(" HTTP/1.1", "");
@@ -84,6 +106,7 @@ impl State {
     fn answer(&mut self, request: Request) -> Vec<u8> {
         let (status, body) = match (self.fault, &self.object) {
             (Fault::Answers(status, body), _) => (status, body.into()),
+            (Fault::AnswersWrites(status, body), _) if request.line.starts_with("PUT") => (status, body.into()),
             (_, Some(object)) if request.line.starts_with("GET") => (200, object.clone()),
             _ if request.line.starts_with("GET") => (404, Vec::new()),
             _ if !self.allows(&request) => (412, Vec::new()),
@@ -112,7 +135,12 @@ impl State {
         let generation = if exists { self.generation } else { 0 };
         request.headers.iter().all(|(name, value)| match name.as_str() {
             name if matches!(self.fault, Fault::IgnoresHeader(ignored) if ignored == name) => true,
-            "if-match" => self.fault == Fault::IgnoresIfMatch { exists } || exists && *value == self.etag(),
+            "if-match" => match self.fault {
+                Fault::WantsNoQuotes { checks_others } => {
+                    !value.contains('"') && (!checks_others || exists && format!("\"{value}\"") == self.etag())
+                }
+                fault => fault == Fault::IgnoresIfMatch { exists } || exists && *value == self.etag(),
+            },
             "if-none-match" => !exists,
             "x-goog-if-generation-match" => *value == generation.to_string(),
             _ => true,
