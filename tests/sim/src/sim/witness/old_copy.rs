@@ -29,11 +29,17 @@ impl Simulation<'_> {
                 cluster.restart_with(holder, cluster.member(holder).witness);
             }
             cluster.heal();
-            cluster.run(SECOND);
-            let has_alarm = cluster.witness_status(holder).is_some_and(|it| it.state == WitnessState::Alarm);
+            // A leader whose log is too short compares the states before it sends a snapshot.
+            let has_alarm = (0..30).any(|_| {
+                cluster.run(SECOND / 2);
+                cluster.witness_status(holder).is_some_and(|it| it.state == WitnessState::Alarm)
+            });
             let log = cluster.node(holder).expect("it is up").log();
             if !has_alarm || log.id_at(committed.index).unwrap_or(log.base()).term != committed.term {
-                return Err(format!("node {other} leads without entry {committed}, and node {holder} has no alarm"));
+                let (said, last) = (cluster.witness_status(holder).unwrap_or_default(), log.last());
+                return Err(format!(
+                    "node {other} leads without entry {committed}, and node {holder}, whose log ends at {last}, says: {said}"
+                ));
             }
         }
         Ok(())
