@@ -56,6 +56,8 @@ fn a_node_that_was_restarted_before_it_meets_the_leader_raises_the_alarm() {
     let mut cluster = node_1_deposed(|_| {});
     cluster.restart_with(NODE_1, Some(WitnessSettings::REAL));
     has_lasting_alarm(&mut cluster);
+    cluster.restart_with(NODE_1, Some(WitnessSettings::REAL));
+    assert_eq!(state(&cluster, NODE_1), Some(WitnessState::Alarm));
 }
 
 #[test]

@@ -66,7 +66,8 @@ impl Node {
                 .get(&node)
                 .is_some_and(|(notice, at)| notice.can_write && self.now.since(*at) < lifetime)
         };
-        self.level() < WITNESS_NOTICES
+        // After a restart, the committed level is not known yet.
+        self.configuration().latest().level < WITNESS_NOTICES
             || self.partners().all(has_access)
             || self.config.has_mutation(Mutation::ReadyWithoutPartner)
     }

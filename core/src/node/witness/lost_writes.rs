@@ -25,7 +25,10 @@ const STORE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AloneHistory {
     record: Option<ActedAlone>,
-    /// Whether the disk lacks that record, and when it may be stored next.
+    /// Whether the disk had a record at the start. That shows the feature level, which the node only
+    /// learns again with the commit index.
+    is_restored: bool,
+    /// Whether the disk lacks the present record, and when it may be stored next.
     is_unstored: bool,
     store_at: Instant,
     /// Whether this node has lost its leadership against the rules, until a leader shows the entry.
@@ -35,7 +38,7 @@ pub(crate) struct AloneHistory {
 impl AloneHistory {
     /// The history from storage.
     pub(crate) fn restored(record: Option<ActedAlone>) -> Self {
-        Self { record, ..Self::default() }
+        Self { record, is_restored: record.is_some(), ..Self::default() }
     }
 }
 
@@ -47,8 +50,8 @@ impl Node {
 
     /// The record that belongs into the hard state.
     pub(crate) fn acted_alone_to_store(&self) -> Option<ActedAlone> {
-        let is_stored = self.level() >= STORED_ALARMS && !self.config.has_mutation(Mutation::AloneCommitsForgotten);
-        self.acted_alone().filter(|_| is_stored)
+        let has_level = self.alone_history.is_restored || self.level() >= STORED_ALARMS;
+        self.acted_alone().filter(|_| has_level && !self.config.has_mutation(Mutation::AloneCommitsForgotten))
     }
 
     fn acted_alone(&self) -> Option<ActedAlone> {
