@@ -6,14 +6,20 @@
 //! whatever the storage does. The check can't prove that storage is right.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 
 use amaters_cluster_core::witness::WitnessRecord;
+use tokio::time::Instant;
 
 use super::request::in_time;
 use super::{Witness, WriteOutcome};
 
 /// The number of rounds that storage has to pass.
 const ROUNDS: u32 = 16;
+
+/// A slow round counts once for each such time, up to half of all rounds. Storage with a lock may let
+/// each of the parallel writes wait for a second, and a failover may be waiting for the check.
+const ROUND_TIME: Duration = Duration::from_millis(125);
 
 const NOT_ATOMIC: &str = "the storage has let two writes replace the same version, so both nodes could act alone: \
                           expected storage that checks the condition and writes in one atomic step. Use other \
@@ -57,14 +63,17 @@ impl AtomicityCheck {
         record: WitnessRecord,
         version: &str,
     ) -> Result<Option<Vec<u8>>, String> {
-        let write = || write_again(witness, record, version);
+        let (write, began) = (|| write_again(witness, record, version), Instant::now());
         let answers: [_; 4] = tokio::join!(write(), write(), write(), write()).into();
         if answers.iter().flatten().flatten().count() > 1 {
             self.has_failed.store(true, Relaxed);
         }
         self.verdict()?;
         let written = answers.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().next();
-        self.passed_rounds.fetch_add(written.is_some().into(), Relaxed);
+        if written.is_some() {
+            let rounds = u32::try_from(began.elapsed().as_millis() / ROUND_TIME.as_millis()).unwrap_or(ROUNDS);
+            self.passed_rounds.fetch_add(rounds.clamp(1, ROUNDS / 2), Relaxed);
+        }
         Ok(written)
     }
 }
@@ -98,6 +107,7 @@ mod tests {
     #[derive(Default)]
     struct Own {
         object: MemoryWitness,
+        delay: Duration,
         checks_first: AtomicBool,
         fails_on_conflicts: AtomicBool,
     }
@@ -109,7 +119,7 @@ mod tests {
 
         async fn write(&self, replaces: Option<&str>, bytes: &[u8]) -> Result<WriteOutcome, WitnessError> {
             let holds = self.read().await?.is_some_and(|it| Some(&*it.version) == replaces);
-            tokio::task::yield_now().await;
+            tokio::time::sleep(self.delay + Duration::from_millis(1)).await;
             let present = self.read().await?.map(|it| it.version);
             let replaces = if holds && self.checks_first.load(Relaxed) { present.as_deref() } else { replaces };
             match self.object.write(replaces, bytes).await? {
@@ -138,7 +148,13 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn slow_storage_gets_two_rounds() {
+        let (own, check) = (Own { delay: Duration::from_secs(3), ..Own::new().await }, AtomicityCheck::default());
+        assert_eq!((own.hold(own.found().await.0, &check).await, own.object.writes()), (Ok(HELD), 4));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn storage_is_checked_once_before_a_write_that_names_the_present_version() {
         let (own, check) = (Own::new().await, AtomicityCheck::default());
         assert_eq!((own.hold("old".to_owned(), &check).await, own.object.writes()), (Ok(FREE), 1));
