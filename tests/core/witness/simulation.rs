@@ -24,12 +24,12 @@ fn the_deliberate_bugs_are_found() {
     for (name, mutation) in MUTATIONS.into_iter().filter(|(name, _)| name.starts_with("witness-")) {
         // Few runs find these. If a change of the core outdates a seed, the search goes on from there.
         let first = match mutation {
-            Mutation::LostDiskAsksWitness => 122,
+            Mutation::LostDiskAsksWitness => 233,
             Mutation::OlderWriteCounts => 524,
-            Mutation::PromiseDuringVoteWrite => 156,
-            Mutation::ReleaseIgnoresTerm => 137,
-            Mutation::VoteWriteComparesMemory => 800,
-            Mutation::VoteWriteIgnoresLast => 148,
+            Mutation::PromiseDuringVoteWrite => 661,
+            Mutation::ReleaseIgnoresTerm => 248,
+            Mutation::VoteWriteComparesMemory => 2179,
+            Mutation::VoteWriteIgnoresLast => 597,
             _ => 0,
         };
         let findings = search(RunSettings { mutation: Some(mutation), ..WITNESS }, first..5000, |_| {});
