@@ -29,6 +29,12 @@ pub(crate) const TIME_NOTICES: FeatureLevel = FeatureLevel(3);
 /// The feature level from which a configuration may name a witness.
 pub(crate) const WITNESSES: FeatureLevel = FeatureLevel(3);
 
+/// The feature level from which nodes record and report that their states are copies.
+pub(crate) const COPIED_STATES: FeatureLevel = FeatureLevel(4);
+
+/// The feature level from which a node records that it has bootstrapped a second cluster.
+pub(crate) const SECOND_CLUSTERS: FeatureLevel = FeatureLevel(4);
+
 /// The longest address, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 

@@ -21,6 +21,7 @@ use bindings::amaters::cluster::{events, keys, log, network, outcomes, snapshots
 use bindings::exports::amaters::cluster::clock;
 use bindings::exports::amaters::cluster::node as exported;
 use bindings::exports::amaters::cluster::node::SetupError;
+use bindings::exports::amaters::cluster::restored;
 use bindings::exports::amaters::cluster::states as compared;
 use bindings::wasi::clocks::{monotonic_clock, wall_clock};
 use convert::{
@@ -258,6 +259,17 @@ impl compared::Guest for Component {
             no_majority,
             differed,
         }
+    }
+}
+
+impl restored::Guest for Component {
+    fn check(digest: compared::Digest) -> Result<(), String> {
+        with_stage(|stage| {
+            let InstanceStage::Recovering(node) = stage else {
+                return Err("`check` belongs between `restore` and `start`".to_owned());
+            };
+            node.check_restored(core_digest(digest)).map_err(|error| error.reason)
+        })
     }
 }
 

@@ -159,8 +159,11 @@ pub enum Input {
     /// The digest of the state machine's state after the entry of an [`Effect::TimePassed`], and
     /// before any later entry. Must be reported before the next tick. Nodes compare these digests
     /// to detect states that differ. Hosts whose state machine has no digest omit this input.
+    ///
+    /// Also the digest after an [`Effect::StateRestored`], which the node compares with the one in
+    /// the snapshot.
     StateDigest {
-        /// That entry's index.
+        /// That entry's index; `NONE` for a restored state.
         index: LogIndex,
         /// The digest.
         digest: StateDigest,
@@ -355,8 +358,8 @@ pub enum Effect {
         /// The version of the missing key.
         version: KeyVersion,
     },
-    /// The data of two nodes contradict each other, or this node's data was changed without the
-    /// key. The node has stopped for good.
+    /// The data of two nodes contradict each other, this node's data was changed without the key,
+    /// or it has begun a [second cluster](crate::SECOND_CLUSTER). The node has stopped for good.
     Diverged {
         /// The reason, for operators.
         reason: String,

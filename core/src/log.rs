@@ -9,7 +9,7 @@ use crate::chunked_queue::ChunkedQueue;
 use crate::entry::LogEntry;
 use crate::sealing::{Accelerator, ChainLink, KeyRing};
 use crate::types::{EntryId, LogIndex, LogTime, Term, Timestamp};
-use crate::wire::stored::HardStateRecord;
+use crate::wire::stored::MarkedHardState;
 
 mod compaction;
 #[cfg(test)]
@@ -385,18 +385,18 @@ impl RaftLog {
     /// it has installed its first snapshot.
     pub(crate) fn check_hard_state_proof(
         &self,
-        record: &HardStateRecord,
+        stored: &MarkedHardState,
         is_uninitialized: bool,
     ) -> Result<(), ChainError> {
         let Some(chain) = &self.chain else { return Ok(()) };
-        let genuine = match record.proof {
+        let genuine = match stored.record.proof {
             None => is_uninitialized,
-            Some(proof) => match chain.prove(&record.proven(), proof.version) {
+            Some(proof) => match chain.prove(&stored.proven(), proof.version) {
                 Err(_) if is_uninitialized => true,
                 link => link? == proof,
             },
         };
-        if genuine { Ok(()) } else { Err(ChainError::HardState { term: record.state.current_term }) }
+        if genuine { Ok(()) } else { Err(ChainError::HardState { term: stored.record.state.current_term }) }
     }
 
     /// The links that authenticate the entries after `prev`, up to `last`; `None` if the log is not

@@ -56,6 +56,9 @@ pub enum Message {
     StateDigestResponse(StateDigestResponse),
     SnapshotRequest(SnapshotRequest),
     TimeNotice(TimeNotice),
+    /// The answer of a node whose state is an unconfirmed copy of another node's. Requires
+    /// [feature level](crate::FeatureLevel) 4.
+    CopiedDigestResponse(StateDigestResponse),
 }
 
 /// The earlier name of [`LeasePromise`].
@@ -90,7 +93,7 @@ impl Message {
             Self::InstallSnapshotRequest(m) => m.term,
             Self::InstallSnapshotResponse(m) => m.term,
             Self::StateDigestRequest(m) => m.term,
-            Self::StateDigestResponse(m) => m.term,
+            Self::StateDigestResponse(m) | Self::CopiedDigestResponse(m) => m.term,
             Self::SnapshotRequest(m) => m.term,
             Self::TimeNotice(m) => m.term,
             // There is no leader yet, and so no term.

@@ -158,6 +158,25 @@ pub enum Mutation {
     CopiesWrongState,
     /// A snapshot is kept although its chunks don't match the digest of the state.
     WrongValueStays,
+    /// The digest of a copied state counts towards a majority.
+    CopiesOutvote,
+    /// A node does not store that its state is a copy.
+    CopyForgottenAtRestart,
+    /// A restored state is not compared with the digest in its snapshot.
+    RestoredStateUnchecked,
+    /// A node that has bootstrapped a cluster alone continues when another one counts it as a member.
+    SecondClusterServes,
+    /// A node does not store that it has bootstrapped a second cluster.
+    SecondClusterForgottenAtRestart,
+    /// Another cluster also stops a single voter whose cluster has changed its members.
+    StrangerStopsGrownCluster,
+    /// The addresses in the log come before those that a node was started with. The simulated
+    /// transport has this bug, and the next two.
+    FlagsIgnored,
+    /// A node forgets at a restart which addresses its peers have announced.
+    AddressesForgotten,
+    /// A new connection with a member's identity always replaces the earlier one.
+    NewestConnectionWins,
     /// The log's time stands still while a majority of the wall clocks is behind it.
     TimeWaitsForClocks,
     /// Followers don't continue the leader's time, so that the next leader takes it from the wall

@@ -128,8 +128,8 @@ pub trait StateMachine: Send + 'static {
     /// This must take almost no time, so update the digest with each command instead of computing
     /// it here. `None` by default: then states are not compared.
     ///
-    /// Snapshots contain the digest, too, and a restored state must have the same one. So all
-    /// versions of a program must compute it in the same way.
+    /// Snapshots contain the digest, too, and a restored state must have the same one: otherwise
+    /// the snapshot counts as damaged. So all versions of a program must compute it in the same way.
     fn digest(&self) -> Option<StateDigest> {
         None
     }

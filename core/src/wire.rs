@@ -124,7 +124,7 @@ fn numbers_are_valid(message: &Message) -> bool {
             FoundingAnswer::OtherFounders { founders } => founders.len() <= MAX_VOTERS,
         },
         Message::StateDigestRequest(m) => index(m.index),
-        Message::StateDigestResponse(m) => index(m.index),
+        Message::StateDigestResponse(m) | Message::CopiedDigestResponse(m) => index(m.index),
         Message::SnapshotRequest(m) => index(m.from),
         Message::TimeNotice(m) => m.time < Timestamp(LIMIT),
         Message::PreVoteResponse(_) | Message::ReadIndexRequest(_) | Message::TimeoutNowRequest(_) => true,

@@ -79,6 +79,11 @@ pub mod later {{
     wasmtime::component::bindgen!({{ path: {contract:?}, world: "later-exports", require_store_data_send: true }});
 }}
 
+/// What a component lacks that does not check the digests of snapshots.
+pub mod checking {{
+    wasmtime::component::bindgen!({{ path: {contract:?}, world: "restored-exports", require_store_data_send: true }});
+}}
+
 /// What a component lacks that is older than witnesses.
 pub mod with_witness {{
     wasmtime::component::bindgen!({{ path: {contract:?}, world: "witness-exports", require_store_data_send: true }});

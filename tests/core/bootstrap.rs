@@ -11,6 +11,7 @@ mod from_log;
 mod identity;
 mod lost_disks;
 mod old_copies;
+mod second_cluster;
 
 const NODE_1: NodeId = NodeId(1);
 const NODE_2: NodeId = NodeId(2);

@@ -51,7 +51,7 @@ const IMPORTS: [&str; 40] = [
     "wasi:random/random@0.2.12 get-random-u64",
 ];
 
-const EXPORTS: [&str; 32] = [
+const EXPORTS: [&str; 33] = [
     "amaters:cluster/clock@0.2.0 skew-ms",
     "amaters:cluster/node@0.2.0 change-membership",
     "amaters:cluster/node@0.2.0 configure",
@@ -76,6 +76,7 @@ const EXPORTS: [&str; 32] = [
     "amaters:cluster/node@0.2.0 take-snapshot",
     "amaters:cluster/node@0.2.0 tick",
     "amaters:cluster/node@0.2.0 transfer",
+    "amaters:cluster/restored@0.2.0 check",
     "amaters:cluster/states@0.2.0 captured",
     "amaters:cluster/states@0.2.0 identify",
     "amaters:cluster/states@0.2.0 report",

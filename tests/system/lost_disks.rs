@@ -3,6 +3,7 @@
 use std::fs;
 
 use redis::Commands;
+use rustix::process::Signal;
 use ukehi_harness::process::{Processes, said, ukehi, wait_until};
 
 /// Starts the node again with the same flags and an empty disk.
@@ -37,6 +38,37 @@ fn h60_all_three_disks_can_be_replaced_in_turn_without_loss() {
             assert_eq!(found, Some(round), "at node {}", node.id);
         }
     }
+}
+
+#[test]
+fn a_first_node_that_has_begun_a_second_cluster_stops_and_keeps_its_writes() {
+    let mut cluster = Processes::start(1);
+    cluster.join(2);
+    cluster.signal(2, Signal::STOP);
+    replace_disk(&mut cluster, 1);
+    cluster.ready(1);
+    let _: () = cluster.node(1).connect().set("kept", "yes").expect("it leads a second cluster");
+    let ends = |cluster: &mut Processes, count| {
+        wait_until("it stops", || (cluster.log(1).matches("the admin port stays open").count() == count).then_some(()));
+        assert!(!cluster.node(1).is_ready());
+        assert_eq!(cluster.stop(1).code(), Some(3), "a restart does not help");
+    };
+    cluster.signal(2, Signal::CONT);
+    ends(&mut cluster, 1);
+    let log = cluster.log(1);
+    assert!(["begun a second cluster", "--peer", "ukehi recover"].iter().all(|part| log.contains(part)), "{log}");
+
+    cluster.signal(2, Signal::STOP);
+    cluster.restart(1);
+    ends(&mut cluster, 2);
+
+    cluster.signal(2, Signal::CONT);
+    let keys = cluster.key_file();
+    let (done, told) = said(ukehi().arg("recover").arg(cluster.data_dir(1)).arg("--key-file").arg(keys).arg("--yes"));
+    assert!(done, "{told}");
+    cluster.restart(1);
+    cluster.ready(1);
+    assert_eq!(cluster.node(1).connect().get::<_, String>("kept").expect("it leads alone"), "yes");
 }
 
 #[test]

@@ -4,15 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use amaters_cluster::log::{ApplyResult, RestoreError, SnapshotData, StateMachine};
+use amaters_cluster::node::RaftNodeBuilder;
 use amaters_cluster::{EngineKind, MemoryNetwork, NodeState, RaftConfig, RaftError, RaftNode};
 use amaters_cluster_core::{Committed, NodeId, StateDigest};
 use ukehi_harness::process::wait_until;
-use ukehi_harness::timeouts::Timeouts;
+use ukehi_harness::timeouts::{Timeouts, patient_config};
 
 /// A state machine that adds numbers. A test can make it add some of them wrongly.
+#[derive(Default)]
 struct FaultySum {
     sum: u64,
     captured: u64,
+    /// Whether its snapshots have another sum than their digests.
+    captures_wrongly: bool,
     /// The number of commands that it will still add wrongly. Each of them adds 1 too much.
     errors: Arc<AtomicU64>,
 }
@@ -37,7 +41,7 @@ impl StateMachine for FaultySum {
     }
 
     fn capture(&mut self) {
-        self.captured = self.sum;
+        self.captured = self.sum + u64::from(self.captures_wrongly);
     }
 
     fn next_piece(&mut self, _: usize) -> SnapshotData {
@@ -76,7 +80,7 @@ fn start(voters: &[u64], engine: fn() -> Option<EngineKind>) -> Vec<TestNode> {
         let told = Arc::clone(&errors);
         // States are compared once in 16 election timeouts.
         let mut builder = RaftNode::builder(Timeouts::Product.apply(RaftConfig::new(id, voters.to_vec())))
-            .state_machine(move || FaultySum { sum: 0, captured: 0, errors: Arc::clone(&told) })
+            .state_machine(move || FaultySum { errors: Arc::clone(&told), ..FaultySum::default() })
             .network(move |inlet| Ok(network.join(NodeId(id), inlet)));
         if let Some(engine) = engine() {
             builder = builder.engine(engine);
@@ -152,4 +156,21 @@ fn two_nodes_that_differ_build_their_states_again_and_continue() {
     }
     nodes[0].node.propose("2").expect("it commits");
     assert_eq!(nodes[1].node.query("").expect("a majority agrees"), "3");
+}
+
+#[test]
+fn a_node_does_not_start_from_a_snapshot_that_does_not_match_its_digest() {
+    for engine in [|| None, || Some(EngineKind::Native)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || {
+            let machine = || FaultySum { captures_wrongly: true, ..FaultySum::default() };
+            let builder = RaftNode::builder(patient_config(1, vec![1])).data_dir(dir.path()).state_machine(machine);
+            engine().into_iter().fold(builder, RaftNodeBuilder::engine).start().expect("a node starts")
+        };
+        let node = open();
+        node.propose("7").expect("it commits");
+        node.take_snapshot().expect("its checksums are valid");
+        node.shutdown().expect("it ends");
+        assert_eq!(open().query("").expect("the journal has the command"), "7");
+    }
 }

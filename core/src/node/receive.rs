@@ -18,8 +18,9 @@ impl Node {
                 self.refuse(sender, &format!("it names node {} as its sender", envelope.from))
             }
             Ok(Envelope { to, .. }) if to != self.config.id => self.refuse(sender, &format!("it is for node {to}")),
-            Ok(Envelope { cluster, .. }) if cluster.contradicts(self.cluster()) => {
+            Ok(envelope @ Envelope { cluster, .. }) if cluster.contradicts(self.cluster()) => {
                 self.refuse(sender, &format!("it is from cluster {cluster}, and this one is {}", self.cluster()));
+                self.stop_if_second_cluster(&envelope);
             }
             Ok(Envelope { group, .. }) if group != self.config.group => {
                 self.refuse(sender, &format!("it is for group {group}"))
@@ -100,7 +101,8 @@ impl Node {
             Message::FoundingRequest(request) => self.on_founding_request(from, &request),
             Message::FoundingResponse(response) => self.on_founding_response(from, response),
             Message::StateDigestRequest(request) => self.on_state_digest_request(from, &request),
-            Message::StateDigestResponse(response) => self.on_state_digest_response(from, &response),
+            Message::StateDigestResponse(response) => self.on_state_digest_response(from, &response, false),
+            Message::CopiedDigestResponse(response) => self.on_state_digest_response(from, &response, true),
             Message::SnapshotRequest(request) => self.on_snapshot_request(from, &request),
             Message::TimeNotice(notice) => self.on_time_notice(from, &notice),
         }

@@ -19,6 +19,8 @@ pub const SEALED_STORAGE_VERSION: u8 = 4;
 /// The version of a hard state with an index before which snapshots must not be used
 /// ([`HardStateRecord::wrong_before`]).
 pub const REPLACED_STATE_VERSION: u8 = 5;
+/// The version of a hard state with [`Marks`], from feature level 4 on.
+const MARKED_STATE_VERSION: u8 = 6;
 
 /// The term and vote, which a node must store durably besides the log (Raft paper, figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +58,63 @@ pub struct Owner {
     pub directory: DirectoryId,
 }
 
+/// What a node must remember about itself until a comparison or an operator has resolved it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    /// Whether its state is an unconfirmed copy of another node's.
+    pub(crate) is_copy: bool,
+    /// Another cluster that counts it as a member, so that it must not serve its own; or `NONE`.
+    pub(crate) called_by: ClusterId,
+}
+
+/// A stored hard state with its marks. Without any, it has the encoding of earlier versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MarkedHardState {
+    pub(crate) record: HardStateRecord,
+    pub(crate) marks: Marks,
+}
+
+impl MarkedHardState {
+    /// The operation that stores this hard state.
+    pub(crate) fn operation(&self) -> Operation {
+        let Self { record, marks } = self;
+        if *marks == Marks::default() {
+            return record.operation();
+        }
+        Operation::HardState(encode(MARKED_STATE_VERSION, &(marks, record.wrong_before, record)))
+    }
+
+    /// Decodes a stored hard state of any version.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        const WHAT: &str = "hard state";
+        let (marks, wrong_before, record): (_, _, HardStateRecord) = match bytes.first() {
+            Some(&MARKED_STATE_VERSION) => decode(WHAT, MARKED_STATE_VERSION, bytes)?,
+            Some(&REPLACED_STATE_VERSION) => {
+                let (wrong_before, record) = decode(WHAT, REPLACED_STATE_VERSION, bytes)?;
+                (Marks::default(), wrong_before, record)
+            }
+            _ => (Marks::default(), LogIndex::NONE, decode(WHAT, STORAGE_VERSION, bytes)?),
+        };
+        if record.state.current_term < Term(LIMIT) && wrong_before < LogIndex(LIMIT) {
+            Ok(Self { record: HardStateRecord { wrong_before, ..record }, marks })
+        } else {
+            Err(out_of_range(WHAT))
+        }
+    }
+
+    /// The bytes that the MAC covers.
+    pub(crate) fn proven(&self) -> Vec<u8> {
+        let HardStateRecord { state, owner, wrong_before, .. } = &self.record;
+        if self.marks != Marks::default() {
+            encode(MARKED_STATE_VERSION, &(self.marks, wrong_before, state, owner))
+        } else if wrong_before.is_none() {
+            encode(STORAGE_VERSION, &(state, owner))
+        } else {
+            encode(REPLACED_STATE_VERSION, &(wrong_before, state, owner))
+        }
+    }
+}
+
 impl HardStateRecord {
     /// The operation that stores this record.
     #[must_use]
@@ -72,26 +131,7 @@ impl HardStateRecord {
     /// # Errors
     /// The bytes are malformed, or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        let record = if bytes.first() == Some(&REPLACED_STATE_VERSION) {
-            let (wrong_before, record): (_, Self) = decode("hard state", REPLACED_STATE_VERSION, bytes)?;
-            Self { wrong_before, ..record }
-        } else {
-            decode("hard state", STORAGE_VERSION, bytes)?
-        };
-        if record.state.current_term < Term(LIMIT) && record.wrong_before < LogIndex(LIMIT) {
-            Ok(record)
-        } else {
-            Err(out_of_range("hard state"))
-        }
-    }
-
-    /// The bytes that the MAC covers.
-    pub(crate) fn proven(&self) -> Vec<u8> {
-        if self.wrong_before.is_none() {
-            encode(STORAGE_VERSION, &(&self.state, &self.owner))
-        } else {
-            encode(REPLACED_STATE_VERSION, &(self.wrong_before, &self.state, &self.owner))
-        }
+        MarkedHardState::decode(bytes).map(|stored| stored.record)
     }
 }
 

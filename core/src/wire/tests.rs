@@ -106,6 +106,24 @@ fn golden_bytes_of_level_3() {
     assert_eq!(HardStateRecord::decode(&kept), Ok(record));
 }
 
+/// The message and the hard state that feature level 4 has added.
+#[test]
+fn golden_bytes_of_level_4() {
+    let (term, index) = (Term(2), LogIndex(300));
+    let response = StateDigestResponse { term, index, digest: None, verdict: DigestVerdict::Open };
+    let bytes = [&[3][..], &[0; 16], &[0, 1], &[0; 8], &[2], &[23, 2, 0xAC, 2, 0, 0]].concat();
+    assert_eq!(encode_envelope(&envelope(Message::CopiedDigestResponse(response))), bytes);
+
+    let state = PersistentState { current_term: Term(7), voted_for: NodeId(3) };
+    let record = HardStateRecord { state, wrong_before: index, ..HardStateRecord::default() };
+    let marks = stored::Marks { is_copy: true, called_by: ClusterId([9; 16]) };
+    let marked = stored::MarkedHardState { record, marks };
+    let kept = [&[6, 1][..], &[9; 16], &[0xAC, 2, 7, 3], &[0; 16], &[0], &[0; 8], &[0]].concat();
+    assert_eq!(marked.operation(), Operation::HardState(kept.clone()));
+    assert_eq!(marked.proven(), kept[..kept.len() - 1], "the MAC covers all but itself");
+    assert_eq!(stored::MarkedHardState::decode(&kept), Ok(marked));
+}
+
 #[test]
 fn every_cut_of_an_envelope_is_refused() {
     let prev_log = EntryId::default();

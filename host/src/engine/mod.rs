@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use amaters_cluster_core::{ConfigError, Effect, Input, JournalError, Operation, SnapshotError, StateStatus, Status};
+use amaters_cluster_core::{
+    ConfigError, Effect, Input, JournalError, Operation, SnapshotError, StateDigest, StateStatus, Status,
+};
 use thiserror::Error;
 
 use crate::snapshot::StoredSnapshot;
@@ -70,6 +72,15 @@ pub trait Engine<D: Driver> {
     /// [`EngineError::Snapshot`] if the snapshot is damaged or invalid; a new engine can then try
     /// an earlier one. Or the guest failed.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), EngineError>;
+
+    /// Compares the digest of the restored state with the one in its snapshot, after
+    /// [`Engine::restore`] and before [`Engine::start`].
+    ///
+    /// # Errors
+    /// [`EngineError::Snapshot`] if they differ. Or the guest failed.
+    fn check_restored(&mut self, _digest: StateDigest) -> Result<(), EngineError> {
+        Ok(())
+    }
 
     /// Lists the other complete snapshots, after [`Engine::restore`] and before [`Engine::start`].
     /// The core removes those that it does not keep.
@@ -213,6 +224,9 @@ pub enum EngineError {
          and start the others. Start a node whose log is wrong with an empty directory"
     )]
     Diverged(String),
+    /// This node has bootstrapped a cluster alone, but another cluster counts it as a member.
+    #[error("{0}")]
+    SecondCluster(String),
     /// The state was lost, and a new instance must restore it.
     #[error("the state was lost: {0}")]
     StateLost(String),

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use amaters_cluster_core::sealing::Boot;
-use amaters_cluster_core::{Config, Effect, Encryption, Input, Instant, Node, Operation, Payload, StateStatus, Status};
+use amaters_cluster_core::{
+    Config, Effect, Encryption, Input, Instant, Node, Operation, Payload, StateDigest, StateStatus, Status,
+};
 
 use super::{Clock, ClockAndRandom, Driver, Engine, EngineError, share_a_call};
 use crate::snapshot::StoredSnapshot;
@@ -72,6 +74,11 @@ impl<D: Driver> Engine<D> for NativeEngine<D> {
         let restored = self.node.restore(bytes, &mut self.effects);
         self.carry_out(Instant::default());
         Ok(restored?)
+    }
+
+    fn check_restored(&mut self, digest: StateDigest) -> Result<(), EngineError> {
+        self.must_be_started(false)?;
+        self.node.check_restored(digest).map_err(|error| EngineError::Snapshot(error.reason))
     }
 
     fn remember(&mut self, others: &[StoredSnapshot]) -> Result<(), EngineError> {

@@ -7,10 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use amaters_cluster_core::{Config, Input, Operation, StateStatus, Status};
+use amaters_cluster_core::{Config, Input, Operation, StateDigest, StateStatus, Status};
 use wasmtime::{Store, Trap, UpdateDeadline};
 
 use super::bindings::RaftNode;
+use super::bindings::checking::RestoredExports;
+use super::bindings::checking::exports::amaters::cluster::restored;
 use super::bindings::exports::amaters::cluster::node as guest;
 use super::bindings::later::LaterExports;
 use super::bindings::later::exports::amaters::cluster::{clock, states};
@@ -38,6 +40,8 @@ pub struct WasmEngine<D: Driver> {
     states: Option<states::Guest>,
     /// The interface that compares the clock with the log's time. `None` as above.
     clock: Option<clock::Guest>,
+    /// The interface that checks the digest of a restored state. `None` as above.
+    restored: Option<restored::Guest>,
     witness: witness::WitnessInterface,
     epochs_per_call: u64,
     limits: super::SandboxLimits,
@@ -77,11 +81,13 @@ impl<D: Driver> WasmEngine<D> {
         let exports = RaftNode::new(&mut store, &instance).map_err(load)?.amaters_cluster_node().clone();
         let later = LaterExports::new(&mut store, &instance).ok();
         let witness = WitnessExports::new(&mut store, &instance).ok().map(|it| it.amaters_cluster_witness().clone());
+        let restored = RestoredExports::new(&mut store, &instance).ok().map(|it| it.amaters_cluster_restored().clone());
         let mut this = Self {
             store,
             exports,
             states: later.as_ref().map(|later| later.amaters_cluster_states().clone()),
             clock: later.as_ref().map(|later| later.amaters_cluster_clock().clone()),
+            restored,
             witness,
             epochs_per_call,
             limits: sandbox.limits,
@@ -144,6 +150,11 @@ impl<D: Driver> Engine<D> for WasmEngine<D> {
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), EngineError> {
         Ok(self.call(|exports, store| exports.call_restore(store, bytes))?.map_err(SetupFailed)?)
+    }
+
+    fn check_restored(&mut self, digest: StateDigest) -> Result<(), EngineError> {
+        let Some(restored) = self.restored.clone() else { return Ok(()) };
+        self.call(|_, store| restored.call_check(store, halves(digest)))?.map_err(EngineError::Snapshot)
     }
 
     fn remember(&mut self, others: &[StoredSnapshot]) -> Result<(), EngineError> {

@@ -196,7 +196,7 @@ impl EffectHandler {
 
     /// Whether any reads can be served.
     pub(crate) fn has_due_reads(&self) -> bool {
-        !self.due.is_empty() && !self.state.restoring && self.failure.is_none()
+        !self.due.is_empty() && !self.state.restoring && self.state.unchecked.is_none() && self.failure.is_none()
     }
 
     /// Serves reads for a short time. Must be called between two calls of the core, because the

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use amaters_cluster_core::snapshot::FrameChecker;
-use amaters_cluster_core::{ClusterId, Config, Encryption, EntryId, Input, KeyRing};
+use amaters_cluster_core::{ClusterId, Config, Encryption, EntryId, Input, KeyRing, SECOND_CLUSTER};
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -179,6 +179,10 @@ impl NodeRuntime {
                 witness::pass_inputs(self.witness.as_ref(), engine, std::mem::take(&mut contents.witness))?;
             }
             take_turn(engine, contents, self.earlier_differences)?;
+            // Before reads are served: a node that has stopped must not answer any.
+            if let Some(reason) = engine.driver().take_diverged() {
+                return Err(self.raise_alarm(reason).into());
+            }
             if let Some(witness) = &self.witness {
                 witness.send_request(engine)?;
             }
@@ -203,14 +207,20 @@ impl NodeRuntime {
                 self.earlier_differences += engine.states().map_or(0, |states| states.differed);
                 return Err(EngineError::StateLost(reason).into());
             }
-            if let Some(reason) = engine.driver().take_diverged() {
-                self.divergences.inc();
-                tracing::error!("ALARM: {reason}");
-                return Err(EngineError::Diverged(reason).into());
-            }
             if engine.driver().take_key_wanted() {
                 self.read_keys();
             }
+        }
+    }
+
+    /// Reports that the core has stopped for good.
+    fn raise_alarm(&self, reason: String) -> EngineError {
+        self.divergences.inc();
+        tracing::error!("ALARM: {reason}");
+        if reason.starts_with(SECOND_CLUSTER) {
+            EngineError::SecondCluster(reason)
+        } else {
+            EngineError::Diverged(reason)
         }
     }
 
@@ -376,10 +386,13 @@ fn restore_snapshot(engine: &mut (dyn Engine<EffectHandler> + Send), stored: Sto
         offset += bytes.len() as u64;
     }
     expect_state(engine.driver(), stored.id)?;
-    if engine.driver().is_restored() {
-        return Ok(());
+    if !engine.driver().is_restored() {
+        return Err(EngineError::Snapshot(format!("it is cut short after {offset} bytes")).into());
     }
-    Err(EngineError::Snapshot(format!("it is cut short after {offset} bytes")).into())
+    if let Some(digest) = engine.driver().restored_digest() {
+        engine.check_restored(digest)?;
+    }
+    Ok(())
 }
 
 /// Checks that core and state machine have accepted the snapshot so far. If the state machine

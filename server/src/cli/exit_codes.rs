@@ -65,6 +65,7 @@ fn of_engine(error: &EngineError) -> bool {
             | EngineError::DataTooLarge { .. }
             | EngineError::Tampered(_)
             | EngineError::Diverged(_)
+            | EngineError::SecondCluster(_)
             | EngineError::StateMachine(_)
     )
 }

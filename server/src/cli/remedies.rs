@@ -106,6 +106,11 @@ fn of_engine(error: &EngineError) -> Option<String> {
         EngineError::Diverged(_) => {
             Some("`ukehi wal verify --expect-head` compares the logs of the nodes at one entry".to_owned())
         }
+        EngineError::SecondCluster(_) => Some(
+            "to rejoin, move the data directory away, and start the node with a --peer for each member; to keep this \
+             data as a cluster of its own, run `ukehi recover DATA_DIR`"
+                .to_owned(),
+        ),
         EngineError::OutOfMemory { .. } => Some("raise --memory-limit".to_owned()),
         EngineError::DataTooLarge { needed, .. } => {
             Some(format!("start the node with --memory-limit {}MiB or more", needed.div_ceil(1 << 20)))

@@ -74,6 +74,7 @@ pub(super) fn message(message: &Message) -> String {
             let digest = m.digest.map_or("unknown".to_owned(), |digest| digest.to_string());
             format!("StateDigestResponse term={term} index={} {digest}", m.index)
         }
+        Message::CopiedDigestResponse(m) => format!("CopiedDigestResponse term={term} index={}", m.index),
         Message::SnapshotRequest(m) => format!("SnapshotRequest term={term} from={}", m.from),
         Message::TimeNotice(m) => format!("TimeNotice term={term} time={}", m.time),
         Message::TimeoutNowRequest(_) => format!("TimeoutNow term={term}"),

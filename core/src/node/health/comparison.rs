@@ -14,10 +14,14 @@
 //!
 //! # Copies of the leader's state
 //!
-//! A leader that sent snapshots of a wrong state could create a majority for it. So it sends a
-//! snapshot only after a comparison at the snapshot's last entry, or at a later one, has shown that
-//! its state is correct. It waits for this only for a limited time, since other nodes may need the
-//! snapshot before they can report a digest.
+//! A leader that sends snapshots of a wrong state must not create a majority for it. So the digest of
+//! a [copy](super::copied_state) does not count towards a majority, unless all voters have it: then
+//! no other opinion is left. It does count as a difference.
+//!
+//! A wrong snapshot also overwrites a state that may be correct. So the leader sends one only after a
+//! comparison at the snapshot's last entry, or at a later one, has shown that its state is correct. It
+//! waits for this only for a limited time, since other nodes may need the snapshot before they can
+//! report a digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,6 +70,8 @@ pub(crate) struct StateComparison {
     /// The answers of the nodes: their digests, or `None` from a node without a digest for this
     /// entry.
     answers: BTreeMap<NodeId, Option<StateDigest>>,
+    /// The nodes whose answers are the digests of copies.
+    copies: BTreeSet<NodeId>,
     verdict: DigestVerdict,
     /// The peers that have confirmed the verdict of a majority.
     confirmed_by: BTreeSet<NodeId>,
@@ -82,10 +88,22 @@ impl StateComparison {
             reported_at: None,
             asked_at: None,
             answers: BTreeMap::new(),
+            copies: BTreeSet::new(),
             verdict: DigestVerdict::Open,
             confirmed_by: BTreeSet::new(),
             incomplete_comparisons: 0,
         }
+    }
+
+    /// Records a node's answer, and returns whether it is its first. Only that one counts: after a
+    /// restart, the node may have another state.
+    fn add_answer(&mut self, node: NodeId, digest: Option<StateDigest>, is_copy: bool) -> bool {
+        let is_first = !self.answers.contains_key(&node);
+        if is_first {
+            self.answers.insert(node, digest);
+            self.copies.extend(is_copy.then_some(node));
+        }
+        is_first
     }
 
     /// The nodes whose digest differs from that of the majority.
@@ -125,6 +143,7 @@ impl Node {
     /// Compares the states of the nodes, if that is due. May append an entry without a command,
     /// since states are only compared after such entries.
     pub(crate) fn compare_states(&mut self) {
+        self.record_copy();
         self.ask_for_state();
         if !matches!(self.role, Role::Leader(_)) || self.level() < STATE_DIGESTS || self.snapshots.is_restoring() {
             return;
@@ -190,12 +209,13 @@ impl Node {
 
     /// Determines the correct digest once enough voters have reported theirs. A voter that has lost
     /// its disk counts here, although its vote does not count yet: its state comes from the log, or
-    /// from a snapshot that was compared.
+    /// is marked as a copy.
     fn decide(&mut self) {
         let (own, now, time_to_report) = (self.config.id, self.now, self.time_to_report());
+        let (is_copy, copies_count) = (self.has_copied_state(), self.config.has_mutation(Mutation::CopiesOutvote));
         let Role::Leader(Leader { comparison: Some(comparison), .. }) = &mut self.role else { return };
         if self.states.has_reported(comparison.index) {
-            comparison.answers.entry(own).or_insert(self.states.at(comparison.index));
+            comparison.add_answer(own, self.states.at(comparison.index), is_copy);
             comparison.reported_at.get_or_insert(now);
         }
         if matches!(comparison.verdict, DigestVerdict::Majority(_)) {
@@ -209,7 +229,9 @@ impl Node {
             && !voters.iter().all(|voter| answers.contains_key(voter));
         let have = |right| {
             let has_it = |voter: NodeId| answers.get(&voter).copied().flatten() == Some(right);
-            self.membership.reached_without_witness(&DataDirectories::default(), has_it)
+            let counts = |voter: NodeId| has_it(voter) && (copies_count || !comparison.copies.contains(&voter));
+            voters.iter().copied().all(has_it)
+                || self.membership.reached_without_witness(&DataDirectories::default(), counts)
         };
         let verdict = if let Some(right) = different.iter().copied().find(|digest| have(*digest)) {
             DigestVerdict::Majority(right)
@@ -265,14 +287,12 @@ impl Node {
     }
 
     /// Handles a peer's digest, and its confirmation of a verdict.
-    pub(crate) fn on_state_digest_response(&mut self, from: NodeId, response: &StateDigestResponse) {
+    pub(crate) fn on_state_digest_response(&mut self, from: NodeId, response: &StateDigestResponse, is_copy: bool) {
         let Role::Leader(Leader { comparison: Some(comparison), peers, .. }) = &mut self.role else { return };
         if comparison.index != response.index || !peers.contains_key(&from) {
             return;
         }
-        let is_first = !comparison.answers.contains_key(&from);
-        // The first answer counts: after a restart, the peer may have another state.
-        comparison.answers.entry(from).or_insert(response.digest);
+        let is_first = comparison.add_answer(from, response.digest, is_copy);
         if matches!(response.verdict, DigestVerdict::Majority(_)) && response.verdict == comparison.verdict {
             comparison.confirmed_by.insert(from);
         }

@@ -21,6 +21,9 @@
 //! without one, for instance because of faulty memory. Therefore it is computed again from the
 //! chunks of each snapshot. If the two digests differ, the snapshot is dropped, and the node starts
 //! again from its last snapshot and the log after it. Both are correct, so it needs no other node.
+//!
+//! A snapshot contains the digest of its state, which a restored state must have, too. A node does
+//! not start from a snapshot that fails this check, and asks for another one if it came from a leader.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -29,6 +32,7 @@ use crate::io::{LogLevel, Rejection};
 use crate::message::{DigestVerdict, Message, SnapshotRequest, StateDigestRequest, StateDigestResponse};
 use crate::mutations::Mutation;
 use crate::node::Node;
+use crate::node::health::copied_state::Provenance;
 use crate::node::role::Role;
 use crate::node::status::StateStatus;
 use crate::state_machine::StateDigest;
@@ -60,6 +64,8 @@ pub(crate) struct StateDigests {
     differed: u64,
     /// The earliest time for the next attempt to transfer leadership because of a wrong state.
     pub(super) next_transfer_at: Instant,
+    /// Whether the state is a copy of another node's.
+    pub(crate) provenance: Provenance,
 }
 
 impl StateDigests {
@@ -130,11 +136,17 @@ impl StateDigests {
 }
 
 impl Node {
-    /// Handles the host's digest of the state after an entry without a command.
+    /// Handles the host's digest of the state after an entry without a command, or with `NONE` of
+    /// a state that was just restored.
     pub(crate) fn state_reported(&mut self, index: LogIndex, digest: StateDigest) {
         // While the state is being replaced, a digest can only belong to the old one.
-        if !self.snapshots.is_restoring() && index <= self.log.applied_index() {
+        if self.snapshots.is_restoring() || index > self.log.applied_index() {
+            return;
+        }
+        if !index.is_none() {
             self.states.report(index, digest);
+        } else if self.check_restored(digest).is_err() {
+            self.discard_state("does not have the digest of the snapshot that it came from");
         }
     }
 
@@ -178,9 +190,11 @@ impl Node {
             digest,
             verdict: request.verdict,
         };
+        let message =
+            if self.has_copied_state() { Message::CopiedDigestResponse } else { Message::StateDigestResponse };
         // If the verdict shows that this node's state is wrong, a record of that must be durable
         // first.
-        self.outbox.send_when_durable(from, Message::StateDigestResponse(response));
+        self.outbox.send_when_durable(from, message(response));
     }
 
     pub(super) fn apply_verdict(&mut self, index: LogIndex, verdict: DigestVerdict) {
@@ -202,7 +216,10 @@ impl Node {
             self.note(LogLevel::Info, format!("a majority of the nodes has the same state at entry {index}"));
         }
         match self.states.at(index) {
-            Some(own) if own == right => self.states.equal_at = index,
+            Some(own) if own == right => {
+                self.states.equal_at = index;
+                self.confirm_state();
+            }
             Some(_) if !self.config.has_mutation(Mutation::WrongStateStays) => {
                 self.discard_state(&format!("differs from that of the majority at entry {index}"));
             }

@@ -29,7 +29,7 @@ use crate::types::{ClusterId, DirectoryId, FeatureLevel, Instant, LogIndex, Node
 
 /// How long a node that is the only initial member waits at its first start for messages of an
 /// existing cluster, which sends five a second to each member. Without any, it bootstraps a new
-/// cluster.
+/// cluster, which [stops](super::second_cluster) if such messages come later.
 const LISTENING_TIME: Duration = Duration::from_millis(500);
 
 /// The most data directories that [`Bootstrap::abandoned`] remembers.
@@ -55,6 +55,16 @@ pub(crate) struct Bootstrap {
     abandoned: Vec<DirectoryId>,
     /// Whether another node has reported that there is a cluster already.
     pub(crate) cluster_exists: bool,
+    /// Another cluster that counts this node as a member, although the node has bootstrapped its
+    /// own; `NONE` if there is none.
+    pub(crate) called_by: ClusterId,
+}
+
+impl Bootstrap {
+    /// Records that another cluster counts this node as a member, which therefore does not lead.
+    pub(super) fn stop(&mut self, called_by: ClusterId) {
+        (self.called_by, self.written) = (called_by, None);
+    }
 }
 
 /// An initial member without a log.
@@ -212,8 +222,9 @@ impl Node {
     }
 
     /// Bootstraps another cluster of this node alone, which continues the present log. For
-    /// operators who know that most nodes of the old cluster are lost. To be called between
-    /// [`Node::start`] and the first input, which stores the change.
+    /// operators who know that most nodes of the old cluster are lost, or who want to keep the data
+    /// of a [second cluster](crate::SECOND_CLUSTER). To be called between [`Node::start`] and the
+    /// first input, which stores the change.
     ///
     /// All entries of the log count as committed from then on, although the last ones may not have
     /// been. Entries that only other nodes had are lost. Messages from nodes of the old cluster are
@@ -228,6 +239,7 @@ impl Node {
         }
         self.check_next_key()?;
         self.accept_state();
+        self.bootstrap.called_by = ClusterId::NONE;
         let own = self.config.id;
         let address = self.membership.last_address(own).unwrap_or_default().to_owned();
         self.persistent.set(self.persistent.current_term.next(), own);

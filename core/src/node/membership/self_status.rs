@@ -227,7 +227,7 @@ impl Node {
     pub(crate) fn may_campaign(&self) -> bool {
         let (own, directory) = (self.config.id, self.directories.of(self.config.id));
         let state = self.configuration();
-        if self.is_excluded() {
+        if self.is_excluded() || self.is_second_cluster() {
             return false;
         }
         if let Some(wrongly) = self.may_campaign_by_mutation() {

@@ -3,13 +3,14 @@
 use super::DurableSnapshot;
 use crate::io::Effect;
 use crate::message::Incarnation;
+use crate::mutations::Mutation;
 use crate::node::Node;
 use crate::node::recovery::JournalError;
 use crate::sessions::Sessions;
 use crate::snapshot::error::SnapshotError;
 use crate::snapshot::format::{SnapshotPart, SnapshotReader};
 use crate::snapshot::{SnapshotOrigin, StoredSnapshot};
-use crate::state_machine::StateDigest;
+use crate::state_machine::{RestoreError, StateDigest};
 use crate::types::{ClusterId, EntryId, LogIndex, NodeId};
 
 /// The replacement of the state by a snapshot.
@@ -86,6 +87,23 @@ impl Node {
     #[must_use]
     pub fn restored_digest(&self) -> Option<StateDigest> {
         self.snapshots.digest
+    }
+
+    /// Compares the digest of the state that [`Node::restore`] has restored with the one in its
+    /// snapshot, if that has one.
+    ///
+    /// # Errors
+    /// They differ, so the snapshot is damaged. Another node can try an earlier one.
+    pub fn check_restored(&self, digest: StateDigest) -> Result<(), RestoreError> {
+        match self.snapshots.digest {
+            Some(expected) if digest != expected && !self.config.has_mutation(Mutation::RestoredStateUnchecked) => {
+                Err(RestoreError::new(format!(
+                    "its state has digest {digest}, expected {expected}: it was changed before its checksums were \
+                     computed, or another version of the state machine computes digests differently"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Sets [`Config::state_machine`](crate::Config::state_machine). To be called before anything

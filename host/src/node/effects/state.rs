@@ -37,6 +37,8 @@ pub(super) struct StateProgress {
     pub(super) restoring: bool,
     /// Whether the restored state is complete.
     pub(super) restored: bool,
+    /// The digest of a restored state, until the core gets it. The state must not be read before.
+    pub(super) unchecked: Option<StateDigest>,
     /// Why the restored state can't be used; `None` if it can.
     pub(super) lost: Option<String>,
     pub(super) unreadable: bool,
@@ -121,6 +123,8 @@ impl EffectHandler {
         match self.with_machine(RestorableMachine::restored) {
             Some(Ok(())) => {
                 (self.state.restoring, self.state.restored) = (false, true);
+                self.state.unchecked = self.with_machine(|machine| machine.state_machine().digest()).flatten();
+                self.state.goes_on |= self.state.unchecked.is_some();
                 self.changed = true;
             }
             Some(Err(error)) => self.unreadable(&error),
@@ -190,7 +194,16 @@ impl EffectHandler {
 
     /// Returns the new digests of the state, which the core compares with those of other nodes.
     pub(crate) fn take_digests(&mut self) -> Vec<Input> {
-        std::mem::take(&mut self.state.digests)
+        let mut digests = std::mem::take(&mut self.state.digests);
+        if let Some(digest) = self.state.unchecked.take() {
+            digests.insert(0, Input::StateDigest { index: LogIndex::NONE, digest });
+        }
+        digests
+    }
+
+    /// The digest of a state that was just restored, if the state machine has one.
+    pub(crate) fn restored_digest(&self) -> Option<StateDigest> {
+        self.state.unchecked
     }
 
     /// Applies the result of comparing the nodes' states. All requests are refused while the states

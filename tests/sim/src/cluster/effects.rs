@@ -4,10 +4,10 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::rc::Rc;
 
 use amaters_cluster_core::{
-    Applied, ClusterId, Committed, Effect, LogIndex, MemberStatus, Node, NodeId, Operation, Token, wire,
+    Applied, ClusterId, Committed, Effect, LogIndex, MemberStatus, NodeId, Operation, Token, wire,
 };
 
-use super::snapshot_store::{decode, digest_of};
+use super::snapshot_store::decode;
 use super::{Cluster, InFlight, NodeEvent, RequestOutcome, SimulatedNode};
 
 impl Cluster {
@@ -88,15 +88,11 @@ impl Cluster {
         self.outcomes.extend(own);
     }
 
-    /// Checks that a state from a snapshot is equal to the one that was captured.
+    /// Records the digest of a state from a snapshot, which the node compares with the captured one.
     fn state_restored(&mut self, id: NodeId) -> NodeEvent {
         let member = self.member_mut(id);
         member.snapshot_store.restoring = false;
-        let expected = member.node.as_ref().and_then(Node::restored_digest);
-        assert!(
-            expected.is_none_or(|expected| expected == digest_of(&member.machine)),
-            "node {id} has restored another state than the one that was captured"
-        );
+        member.take_digest(LogIndex::NONE);
         NodeEvent::Restored(id, member.machine.clone())
     }
 

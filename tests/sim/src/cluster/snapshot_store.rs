@@ -42,6 +42,8 @@ pub struct SnapshotStore {
     /// Two digests of the captured state, which the node has not received yet: that of the state
     /// machine, and that of the captured commands.
     captured_digests: Option<(StateDigest, StateDigest)>,
+    /// Whether the next captured state changes after its digests were computed.
+    falsifies: bool,
     /// Whether the state is being replaced by that of a snapshot. Meanwhile nothing is applied or
     /// read.
     pub(super) restoring: bool,
@@ -86,6 +88,12 @@ impl SnapshotStore {
         self.damaged.insert(id);
     }
 
+    /// Changes a value in the next snapshot, which still gets valid checksums and the digest of the
+    /// correct state.
+    pub fn falsify_next(&mut self) {
+        self.falsifies = true;
+    }
+
     /// Creates a node from the newest valid snapshot. Removes damaged ones.
     ///
     /// # Errors
@@ -99,6 +107,10 @@ impl SnapshotStore {
             // A damaged snapshot may also look incomplete: then there is no error, but no
             // `StateRestored` either.
             if read.is_ok() && effects.iter().any(|effect| matches!(effect, Effect::StateRestored)) {
+                if node.check_restored(digest_of(&restored_state(&effects))).is_err() {
+                    self.lose(newest);
+                    continue;
+                }
                 node.remember(&self.stored());
                 return Ok((node, effects));
             }
@@ -117,7 +129,10 @@ impl SnapshotStore {
     pub(super) fn capture(&mut self, machine: &[Committed], digest: StateDigest) {
         assert!(self.captured.is_none(), "one state is captured at a time");
         self.captured_digests = Some((digest, digest_of(machine)));
-        self.captured = Some(machine.iter().cloned().collect());
+        let captured = self.captured.insert(machine.iter().cloned().collect());
+        if let Some(first) = captured.front_mut().filter(|_| std::mem::take(&mut self.falsifies)) {
+            first.command = "falsified".into();
+        }
     }
 
     pub(super) fn release(&mut self) {
@@ -251,6 +266,12 @@ impl Cluster {
         }
         busy
     }
+}
+
+fn restored_state(effects: &[Effect]) -> Vec<Committed> {
+    let commands =
+        |effect: &Effect| if let Effect::RestoreState { piece } = effect { decode(piece) } else { Vec::new() };
+    effects.iter().flat_map(commands).collect()
 }
 
 fn encode(command: &Committed, piece: &mut Vec<u8>) {

@@ -19,7 +19,7 @@ use super::bytes::FuzzInput;
 use super::test_node::TestNode;
 use super::{members, near, near_term};
 
-/// Returns a message that feature level 3 has added.
+/// Returns a message that feature level 3 or 4 has added.
 fn of_level_3(test_node: &TestNode, bytes: &mut FuzzInput<'_>, term: Term) -> Message {
     let (index, digest) = (near_index(test_node, bytes), StateDigest(bytes.number(3).into()));
     let verdict = match bytes.number(4) {
@@ -33,7 +33,9 @@ fn of_level_3(test_node: &TestNode, bytes: &mut FuzzInput<'_>, term: Term) -> Me
         5 => Message::TimeNotice(TimeNotice { term, time: Timestamp(bytes.number(3)) }),
         known => {
             let digest = (known == 3).then_some(digest);
-            Message::StateDigestResponse(StateDigestResponse { term, index, digest, verdict })
+            // No further byte decides this, so that stored inputs keep their meaning.
+            let message = if index.0 % 3 == 2 { Message::CopiedDigestResponse } else { Message::StateDigestResponse };
+            message(StateDigestResponse { term, index, digest, verdict })
         }
     }
 }

@@ -292,6 +292,8 @@ impl Simulation<'_> {
         // A host that notices the loss of its journal still knows the cluster's id. A host with a
         // new disk doesn't.
         let (snapshots_too, is_noticed) = (self.rng.bool(), self.rng.bool() && !self.checker.committed().is_empty());
+        // A snapshot without its journal counts as a copy, which can't outvote a wrong state.
+        let snapshots_too = snapshots_too || self.had_wrong_states();
         self.coverage.hit(RarePath::LostDisks);
         self.coverage.hit_if(self.witness_covers_loss(id), RarePath::LostInPairs);
         self.coverage.hit_if(again, RarePath::LostAgain);

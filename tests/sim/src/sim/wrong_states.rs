@@ -72,9 +72,9 @@ impl Simulation<'_> {
         // correct one.
         let is_alone = self.members() == [id] && !digest_shows_it;
         // All nodes have to be up, because one that is down may restart with a snapshot of a wrong
-        // state.
+        // state. A copy of a state has no vote against a wrong one.
         (is_alone || self.are_minority_everywhere(&BTreeSet::from([id]), 0))
-            && self.ids.iter().all(|id| self.cluster.node(*id).is_some())
+            && self.ids.iter().all(|id| self.cluster.node(*id).is_some_and(|node| !node.has_copied_state()))
             && self.members().contains(&id)
             && self.have_right_states(&self.ids)
     }
