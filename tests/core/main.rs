@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod catch_up;
+mod copies;
 mod failures;
 mod fencing;
 mod fuzz_corpus;

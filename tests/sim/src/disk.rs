@@ -11,7 +11,7 @@ use amaters_cluster_core::{ClusterId, DirectoryId, EntryId, LogIndex, Operation,
 /// Submissions become durable in order. A crash keeps any number of the first operations that were
 /// not durable: whole submissions, and possibly a part of the next one. An operation is a single
 /// record with a checksum, so it is kept as a whole or not at all.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
     journal: Vec<Operation>,
     durable: RecoveredState,

@@ -4,6 +4,7 @@
 //!   step.
 //! - [`sim`]: random runs of such a cluster from a seed. They check Raft's safety properties after
 //!   each step.
+//! - [`copies`]: random runs in which nodes are cloned, moved, and started anew.
 //! - [`model`]: a model checker, which explores all states of a small cluster.
 //! - [`fuzzing`]: a node whose inputs come from a fuzzer's bytes.
 //! - [`mutations`]: shows that a test detects a deliberate bug.
@@ -12,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster;
+pub mod copies;
 pub mod disk;
 pub mod fuzzing;
 pub mod model;

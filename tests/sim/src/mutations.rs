@@ -1,5 +1,6 @@
 //! Mutation testing: shows that a test fails if the code has a deliberate bug.
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use amaters_cluster_core::mutations::{Mutation, with_mutation};
@@ -13,7 +14,12 @@ pub fn assert_detected(mutation: Mutation, says: &str, test: fn()) {
     let Err(failure) = catch_unwind(AssertUnwindSafe(|| with_mutation(mutation, test))) else {
         panic!("the test passes with {mutation:?}")
     };
-    let text = failure.downcast_ref::<String>().map(String::as_str).or_else(|| failure.downcast_ref::<&str>().copied());
-    let text = text.unwrap_or_default();
+    let text = panic_text(failure.as_ref());
     assert!(text.contains(says), "with {mutation:?}, the test should say {says:?}, and says: {text}");
+}
+
+/// Returns the message of a panic, or an empty text.
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
+    let owned = panic.downcast_ref::<String>().map(String::as_str);
+    owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default()
 }

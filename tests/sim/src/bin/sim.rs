@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use amaters_cluster_core::FeatureLevel;
 use amaters_cluster_core::mutations::Mutation;
+use amaters_cluster_core::{FeatureLevel, SUPPORTED_LEVEL};
 use clap::Parser;
 use ukehi_sim::sim::{RunSettings, Situations, mutation_named, replay, search};
 
@@ -35,10 +35,10 @@ struct Options {
     /// Situations to draw from, in the same format.
     #[arg(long, default_value_t = Situations::DEFAULT)]
     draw_from: Situations,
-    /// Feature level at the start; by default, the seed chooses that of this version or of version
-    /// 0.2.0.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=3))]
-    level: Option<u32>,
+    /// Feature level at the start; by default, the seed chooses that of this version or of a
+    /// released one.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(2..=SUPPORTED_LEVEL.0))]
+    level: Option<u64>,
     /// Number of steps before all faults end.
     #[arg(long, default_value_t = 1000)]
     steps: u32,
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
         sealed: it.sealed,
         situations: it.situations,
         drawn_from: it.draw_from,
-        level: it.level.map(|level| FeatureLevel(level.into())),
+        level: it.level.map(FeatureLevel),
         steps,
         mutation: it.mutation,
         clients_only: it.clients_only,

@@ -67,7 +67,9 @@ pub use situations::{Situation, Situations};
 use coverage::Coverage;
 use simulation::Simulation;
 use trace::Trace;
-use versions::OLD_LEVEL;
+use versions::OLD_LEVELS;
+
+use crate::mutations::panic_text;
 
 /// The deliberate bugs by their names on the command line. A name such as `h01` is that of a known
 /// bug, which `ROWS` in `tests/core/hazards.rs` describes. The other names say what is broken.
@@ -155,7 +157,7 @@ pub struct RunSettings {
     pub situations: Option<Situations>,
     /// The situations to draw from.
     pub drawn_from: Situations,
-    /// The feature level at the start. `None` draws that of this version or of version 0.2.0.
+    /// The feature level at the start. `None` draws that of this version or of a released one.
     pub level: Option<FeatureLevel>,
     /// The number of steps before all faults end and the cluster has to recover.
     pub steps: u32,
@@ -238,7 +240,7 @@ impl RunSettings {
     /// Returns the situations of the run.
     #[must_use]
     pub fn situations(&self) -> Situations {
-        self.situations.unwrap_or_else(|| self.drawn_from.draw(self.seed, self.level() == SUPPORTED_LEVEL))
+        self.situations.unwrap_or_else(|| self.drawn_from.draw(self.seed, self.level() > OLD_LEVELS[0]))
     }
 
     fn has_witness(&self) -> bool {
@@ -246,13 +248,14 @@ impl RunSettings {
     }
 
     /// Returns the feature level at the start. With wrong states, the default is the level of this
-    /// version, because nodes with earlier levels don't compare their states. So it is in most
+    /// version, because nodes with level 2 don't compare their states. So it is in most
     /// runs with a witness.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         let has_wrong_states = self.situations.is_some_and(|it| it.contains(Situation::WrongStates));
         let is_new = has_wrong_states || self.seed / 64 % 2 == 1 || self.has_witness() && !self.seed.is_multiple_of(7);
-        self.level.unwrap_or(if is_new { SUPPORTED_LEVEL } else { OLD_LEVEL })
+        let old = OLD_LEVELS[usize::from(self.seed / 128 % 2 == 1)];
+        self.level.unwrap_or(if is_new { SUPPORTED_LEVEL } else { old })
     }
 }
 
@@ -287,13 +290,7 @@ pub fn mutation_named(row: &str) -> Result<Mutation, String> {
 
 fn attempt(settings: RunSettings, trace: &mut Trace) -> Result<RunReport, String> {
     let life = catch_unwind(AssertUnwindSafe(|| Simulation::new(settings, trace).run()));
-    life.unwrap_or_else(|panic| {
-        let text = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        Err(format!("panic: {}", text.unwrap_or_default()))
-    })
+    life.unwrap_or_else(|panic| Err(format!("panic: {}", panic_text(panic.as_ref()))))
 }
 
 impl fmt::Display for FailedRun {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use amaters_cluster_core::{Config, LogIndex, NodeId, SnapshotConfig, SnapshotPolicy, Token};
+use amaters_cluster_core::{Config, FeatureLevel, LogIndex, NodeId, SnapshotConfig, SnapshotPolicy, Token};
 
 use super::checker::{SafetyChecker, WitnessChecker};
 use super::coverage::Coverage;
@@ -65,6 +65,8 @@ pub(super) struct Simulation<'a> {
     pub(super) session_clients: [SessionClient; 3],
     /// Whether nodes are upgraded and downgraded during the run.
     pub(super) upgrades: bool,
+    /// The feature level at the start, to which nodes are downgraded.
+    pub(super) first_level: FeatureLevel,
     pub(super) timestamps: TimestampChecker,
     pub(super) wrong_states: WrongStates,
     /// Set if the nodes have a witness.
@@ -138,6 +140,7 @@ impl<'a> Simulation<'a> {
             trace,
             session_clients: Default::default(),
             upgrades: false,
+            first_level: settings.level(),
             timestamps: TimestampChecker::new(situations),
             wrong_states: WrongStates::default(),
             witness: None,
@@ -147,11 +150,10 @@ impl<'a> Simulation<'a> {
         simulation.ids.clone().into_iter().for_each(|id| simulation.new_clock(id));
         simulation.upgrades = simulation.rng.u8(..4) == 0 && settings.level() < NEW_LEVEL;
         simulation.request_checker.log_may_be_full = random_settings.is_some();
-        simulation.draw_slow_hardware();
-        simulation
+        simulation.with_slow_hardware()
     }
 
-    fn draw_slow_hardware(&mut self) {
+    fn with_slow_hardware(mut self) -> Self {
         if self.situations.contains(Situation::SlowSyncs) {
             self.slow_disks = SlowDisks::draw(&self.ids, &mut self.rng);
         }
@@ -159,6 +161,7 @@ impl<'a> Simulation<'a> {
             let batch_bytes = self.cluster.member(NodeId(1)).config.max_batch_bytes;
             self.slow_links = SlowLinks::draw(&self.ids, batch_bytes, &mut self.rng);
         }
+        self
     }
 
     /// Runs all steps, and then [`Self::check_liveness`].

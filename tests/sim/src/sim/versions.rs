@@ -11,8 +11,8 @@ use super::simulation::Simulation;
 
 /// The feature level of the new version.
 pub(super) const NEW_LEVEL: FeatureLevel = SUPPORTED_LEVEL;
-/// The feature level of version 0.2.0.
-pub(super) const OLD_LEVEL: FeatureLevel = FeatureLevel(2);
+/// The feature levels of the released versions 0.2.0 and 0.2.1.
+pub(super) const OLD_LEVELS: [FeatureLevel; 2] = [FeatureLevel(2), FeatureLevel(3)];
 
 impl Simulation<'_> {
     /// Whether a node reports that all members support [`NEW_LEVEL`], so that clients may use the
@@ -29,7 +29,7 @@ impl Simulation<'_> {
         let stays = has_new_level && self.ids.iter().any(|id| self.accepts_new_commands(*id));
         if self.upgrades && !stays && self.rng.u32(..100) < self.fault_profile.upgrades {
             self.coverage.hit_if(has_new_level, RarePath::Downgrades);
-            self.install(id, if has_new_level { OLD_LEVEL } else { NEW_LEVEL });
+            self.install(id, if has_new_level { self.first_level } else { NEW_LEVEL });
         }
     }
 
