@@ -13,6 +13,9 @@ pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// After this silence, a member no longer answers: three keep-alives are missing.
 const SILENCE: Duration = Duration::from_millis(1500);
 
+/// The same for nodes of version 0.2.1 and earlier, which send a keep-alive every 10 s.
+const RELEASED_SILENCE: Duration = Duration::from_secs(11);
+
 /// Bytes that arrive within this time after a caller may have left before it, from the same process.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 
@@ -25,7 +28,7 @@ const SILENCE_FOR_COPY: Duration = Duration::from_secs(10);
 pub struct Caller {
     /// The time since it introduced itself on this connection.
     pub waited: Duration,
-    /// Whether it names another address than the member did last
+    /// Whether it names another address than the member is known by
     /// ([`AddressTable::is_other_address`](super::AddressTable::is_other_address)).
     pub has_other_address: bool,
     /// Whether a process with its address was refused since this node started.
@@ -37,6 +40,8 @@ pub struct Caller {
 pub struct Presence {
     /// Whether its main connection to this node is open, or seems to be.
     pub is_connected: bool,
+    /// Whether a keep-alive has arrived on it within 5 s of its start, which released versions never do.
+    pub sends_keep_alives: bool,
     /// The time since bytes arrived on such a connection, or else since this node started.
     pub silent_for: Duration,
 }
@@ -58,10 +63,16 @@ impl Presence {
     pub fn admit(self, caller: Caller) -> Admission {
         let is_known_copy = caller.has_other_address && caller.was_refused;
         let is_heard = self.is_connected && self.silent_for + IN_FLIGHT <= caller.waited;
-        let has_rival = self.is_connected || caller.has_other_address;
+        let has_gone = if caller.has_other_address {
+            // This node itself may have been stopped or cut off, so the member gets time to connect again.
+            let may_be_idle = self.is_connected && !self.sends_keep_alives;
+            caller.waited >= SILENCE && self.silent_for >= if may_be_idle { RELEASED_SILENCE } else { SILENCE }
+        } else {
+            !self.is_connected || self.silent_for >= SILENCE
+        };
         if is_known_copy && self.silent_for < SILENCE_FOR_COPY {
             Admission::Refuse
-        } else if !has_rival || self.silent_for >= SILENCE {
+        } else if has_gone {
             Admission::Accept
         } else if is_heard {
             Admission::Refuse
@@ -88,13 +99,26 @@ mod tests {
             ("a copy with the same flags", true, 100, same, 600, Refuse),
             ("a copy with its own flags", true, 0, other, 500, Refuse),
             ("a copy that calls before the member", false, 100, other, 100, Wait),
-            ("a move", false, 1500, other, 0, Accept),
+            ("a copy after an outage of this node", false, 60_000, copy, 1400, Wait),
+            ("a move", false, 1500, other, 1500, Accept),
+            ("a move that left a half-open connection", true, 1500, other, 1500, Accept),
             ("a copy while the member restarts", false, 9000, copy, 0, Refuse),
-            ("a copy of a member that has gone", false, 10_000, copy, 0, Accept),
+            ("a copy of a member that has gone", false, 10_000, copy, 1500, Accept),
         ] {
-            let member = Presence { is_connected, silent_for: Duration::from_millis(silent_for) };
+            let member =
+                Presence { is_connected, sends_keep_alives: true, silent_for: Duration::from_millis(silent_for) };
             let caller = Caller { waited: Duration::from_millis(waited), has_other_address, was_refused };
             assert_eq!(member.admit(caller), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn an_idle_member_of_a_released_version_is_not_displaced() {
+        let caller = Caller { waited: Duration::from_secs(4), has_other_address: true, was_refused: false };
+        for (seconds, expected) in [(10, Wait), (0, Refuse), (11, Accept)] {
+            let member =
+                Presence { is_connected: true, sends_keep_alives: false, silent_for: Duration::from_secs(seconds) };
+            assert_eq!(member.admit(caller), expected, "after {seconds} s");
         }
     }
 }

@@ -42,6 +42,10 @@ struct Addresses {
     /// Whether the last resort is left out until the next start.
     #[serde(skip)]
     skips_last_resort: bool,
+    /// An address of the original, if this directory is a copy. It is left out until the next start,
+    /// or until the node connects from there.
+    #[serde(skip)]
+    refused_at: Option<String>,
 }
 
 /// Which of the configured and the logged address has changed last.
@@ -105,7 +109,9 @@ impl AddressTable {
     #[must_use]
     pub fn to_store(&self) -> Self {
         let named = self.nodes.iter().filter(|node| !node.configured.is_empty() || !node.logged.is_empty());
-        Self { nodes: named.map(|node| Addresses { skips_last_resort: false, ..node.clone() }).collect() }
+        Self {
+            nodes: named.map(|node| Addresses { skips_last_resort: false, refused_at: None, ..node.clone() }).collect(),
+        }
     }
 
     /// Takes the members of the log's configuration. Not to be called before the node has a log.
@@ -120,16 +126,25 @@ impl AddressTable {
 
     /// Takes the address that a node has named on a connection that was accepted.
     pub fn set_announced(&mut self, id: NodeId, address: &str) {
-        let moved = self.is_other_address(id, address);
+        let is_other = self.is_other_address(id, address);
         let node = self.entry(id);
-        node.moved |= moved;
+        // A first announcement does not outrank a configured address, which may be that of a proxy.
+        node.moved |= is_other && (!node.announced.is_empty() || node.configured.is_empty());
+        node.refused_at.take_if(|refused| refused == address);
         address.clone_into(&mut node.announced);
     }
 
-    /// Whether a node has announced an address before, and this is another one.
+    /// Whether this is another address than the node has announced last. If it has announced none,
+    /// whether it is known by other addresses only.
     #[must_use]
     pub fn is_other_address(&self, id: NodeId, address: &str) -> bool {
-        self.get(id).is_some_and(|node| !node.announced.is_empty() && node.announced != address)
+        let Some(node) = self.get(id).filter(|_| !address.is_empty()) else { return false };
+        if node.announced.is_empty() {
+            let known = [&node.configured, &node.logged];
+            known.iter().any(|known| !known.is_empty()) && known.iter().all(|known| *known != address)
+        } else {
+            node.announced != address
+        }
     }
 
     /// Forgets what nodes have announced that are not in the log, unless `is_peer` is true for them.
@@ -143,18 +158,15 @@ impl AddressTable {
     /// Notes that a node has accepted a connection at this address. If that is the configured one,
     /// no last resort is needed.
     pub fn answered_at(&mut self, id: NodeId, address: &str) {
-        self.skip_last_resort_if(id, |node| node.configured == address);
+        let node = self.entry(id);
+        node.skips_last_resort |= node.configured == address;
     }
 
-    /// Notes that the node at this address has refused this one as a second process. If that was
-    /// the last resort, this directory is a copy, and must leave the original alone.
+    /// Notes that the node at this address has refused this one as a second process. If this node's
+    /// configuration disagrees with its log, its directory is a copy, and must leave the original alone.
     pub fn refused_at(&mut self, id: NodeId, address: &str) {
-        self.skip_last_resort_if(id, |node| node.logged == address);
-    }
-
-    fn skip_last_resort_if(&mut self, id: NodeId, condition: impl Fn(&Addresses) -> bool) {
-        if let Some(node) = self.nodes.iter_mut().find(|node| node.id == id && condition(node)) {
-            node.skips_last_resort = true;
+        if !self.disagreements().is_empty() && self.entry(id).configured != address {
+            self.entry(id).refused_at = Some(address.to_owned());
         }
     }
 
@@ -171,7 +183,7 @@ impl AddressTable {
         };
         let mut addresses = Vec::new();
         for address in node.moved.then_some(announced).into_iter().chain(order) {
-            if !address.is_empty() && !addresses.contains(address) {
+            if !address.is_empty() && !addresses.contains(address) && node.refused_at.as_ref() != Some(address) {
                 addresses.push(address.clone());
             }
         }
@@ -215,6 +227,8 @@ impl Addresses {
             (self.newer, self.moved) = (Newer::Logged, false);
         } else if self.newer == Newer::Configured {
             self.newer = Newer::Unknown; // the member may have been added before or after that start
+        } else if self.configured.is_empty() {
+            self.moved = !self.announced.is_empty() && self.announced != address;
         }
         address.clone_into(&mut self.logged);
     }
@@ -283,6 +297,28 @@ mod tests {
             assert_eq!(table.addresses(NODE, LATER), ["flag"]);
             assert_eq!(restarted(&table, "flag", "log").addresses(NODE, LATER), ["flag", "log"]);
         }
+    }
+
+    #[test]
+    fn a_copy_stops_dialling_a_member_that_its_configuration_does_not_name() {
+        let (learner, mut logged) = (NodeId(9), at("old"));
+        logged.insert(learner, "learner".to_owned());
+        for (configured, expected) in [("copy", &[][..]), ("old", &["learner"])] {
+            let mut table = restarted(&running(), configured, "old");
+            table.set_logged(&logged);
+            table.refused_at(learner, "learner");
+            assert_eq!(table.addresses(learner, LATER), expected);
+        }
+    }
+
+    #[test]
+    fn a_node_that_joins_answers_members_where_they_are() {
+        let (mut before, mut after) = (AddressTable::default(), AddressTable::default());
+        before.set_announced(NODE, "moved");
+        before.set_logged(&at("old"));
+        after.set_logged(&at("old"));
+        after.set_announced(NODE, "moved");
+        assert_eq!([before.addresses(NODE, LATER), after.addresses(NODE, LATER)], [["moved", "old"]; 2]);
     }
 
     #[test]

@@ -205,9 +205,9 @@ where
             Err(_) => return CloseReason::SlowFrame(limits.frame),
         };
         traffic.bytes.inc_by(u64::try_from(count).unwrap_or(u64::MAX));
-        main_of.inspect(|peer| peer.begin_delivery());
         let mut burst = Vec::new();
         let decoded = drain(&mut decoder, &mut burst);
+        main_of.inspect(|peer| peer.begin_delivery(decoded.is_ok_and(|frames| frames > burst.len())));
         // Frames before a damaged one are valid, so they are delivered.
         if !burst.is_empty() {
             traffic.envelopes.inc_by(u64::try_from(burst.len()).unwrap_or(u64::MAX));
@@ -219,23 +219,22 @@ where
         match decoded {
             // The time limit restarts here, since the time spent on delivery is not the peer's
             // fault.
-            Ok(completed) => deadline.advance(limits, completed, decoder.is_empty()),
+            Ok(frames) => deadline.advance(limits, frames > 0, decoder.is_empty()),
             Err(error) => return CloseReason::Frame(error),
         }
     }
 }
 
-/// Removes all complete frames from the decoder. Returns whether there were any, including
-/// keep-alives.
-fn drain(decoder: &mut FrameDecoder, burst: &mut Vec<Vec<u8>>) -> Result<bool, FrameError> {
-    let mut completed = false;
+/// Removes all complete frames from the decoder. Returns their number, including keep-alives.
+fn drain(decoder: &mut FrameDecoder, burst: &mut Vec<Vec<u8>>) -> Result<usize, FrameError> {
+    let mut frames = 0;
     while let Some(payload) = decoder.next()? {
-        completed = true;
+        frames += 1;
         if !payload.is_empty() {
             burst.push(payload);
         }
     }
-    Ok(completed)
+    Ok(frames)
 }
 
 /// The time limit for the next bytes. A started frame must be completed in time, even if its bytes

@@ -283,6 +283,9 @@ where
         ConnectionPurpose::Main => KEEP_ALIVE_INTERVAL.min(limits.silence / 3),
         ConnectionPurpose::Bulk => limits.silence / 3,
     };
+    if purpose == ConnectionPurpose::Main {
+        frame::encode(&[], &mut burst); // leaves with the first write, and shows that keep-alives follow
+    }
     loop {
         tokio::select! {
             () = queue.ready() => {}
@@ -430,12 +433,12 @@ mod tests {
         for number in 1..=100_u8 {
             queue.push(vec![number]).unwrap();
         }
-        let mut bytes = vec![0; 900];
+        let mut bytes = vec![0; frame::HEADER_BYTES + 900];
         tokio::select! {
             close = send(&mut near, &queue, ConnectionPurpose::Main, &limits, &traffic) => panic!("{close}"),
             read = far.read_exact(&mut bytes) => read.unwrap(),
         };
-        assert!(bytes.chunks(9).map(|frame| frame[8]).eq(1..=100));
+        assert!(bytes[frame::HEADER_BYTES..].chunks(9).map(|frame| frame[8]).eq(1..=100));
     }
 
     #[tokio::test(start_paused = true)]

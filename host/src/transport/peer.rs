@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use amaters_cluster_core::NodeId;
 use amaters_cluster_core::addresses::{Admission, Caller, Presence};
@@ -15,6 +16,9 @@ use super::queue::{AllQueues, PeerQueue};
 
 /// The most addresses of refused processes that are remembered for one peer.
 const MAX_REFUSED: usize = 16;
+
+/// The time within which the first keep-alive arrives, unless its sender is of version 0.2.1 or earlier.
+const FIRST_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -42,6 +46,10 @@ struct Incoming {
     newest: [Option<oneshot::Sender<()>>; 2],
     /// When bytes last arrived on the main connection, or else when the transport started.
     heard: Instant,
+    /// When the main connection was accepted.
+    accepted: Instant,
+    /// Whether a keep-alive has arrived on it soon after that.
+    sends_keep_alives: bool,
     /// Whether the main connection waits for the node, so that its silence means nothing.
     is_delivering: bool,
     /// The addresses of second processes with the peer's identity.
@@ -54,6 +62,8 @@ impl Peer {
             address: String::new(),
             newest: [None, None],
             heard: started,
+            accepted: started,
+            sends_keep_alives: false,
             is_delivering: false,
             refused: VecDeque::new(),
         };
@@ -79,7 +89,8 @@ impl Peer {
         let is_connected = incoming.is_open(ConnectionPurpose::Main);
         let was_refused = incoming.refused.contains(&guest.address);
         let caller = Caller { waited: since.elapsed(), has_other_address, was_refused };
-        match (Presence { is_connected, silent_for: incoming.heard.elapsed() }).admit(caller) {
+        let (sends_keep_alives, silent_for) = (incoming.sends_keep_alives, incoming.heard.elapsed());
+        match (Presence { is_connected, sends_keep_alives, silent_for }).admit(caller) {
             Admission::Accept if is_connected && incoming.is_delivering => Admission::Wait,
             Admission::Refuse if has_other_address && !was_refused => {
                 incoming.refused.truncate(MAX_REFUSED - 1);
@@ -100,14 +111,16 @@ impl Peer {
             incoming.address.clone_from(&guest.address);
             incoming.refused.retain(|address| *address != guest.address);
             (incoming.heard, incoming.is_delivering) = (Instant::now(), false);
+            (incoming.accepted, incoming.sends_keep_alives) = (Instant::now(), false);
             self.seen.notify_one();
         }
         replaced
     }
 
     /// Notes that bytes have arrived on the main connection, and wait for the node to take them.
-    pub(super) fn begin_delivery(&self) {
+    pub(super) fn begin_delivery(&self, has_keep_alive: bool) {
         let mut incoming = lock(&self.incoming);
+        incoming.sends_keep_alives |= has_keep_alive && incoming.accepted.elapsed() < FIRST_KEEP_ALIVE;
         (incoming.heard, incoming.is_delivering) = (Instant::now(), true);
     }
 

@@ -281,7 +281,14 @@ mod tests {
     fn enter<'a>(peers: &'a Peers, id: u64, address: &str) -> Visit<'a> {
         let (id, address) = (NodeId(id), address.to_owned());
         let guest = PeerIdentity { id, address, purpose: ConnectionPurpose::Main, cluster: ClusterId::NONE };
-        peers.enter(&guest, Instant::now()).expect("it has no rival")
+        let since = Instant::now();
+        loop {
+            match peers.enter(&guest, since) {
+                Ok(visit) => return visit,
+                Err(admission) => assert_eq!(admission, Admission::Wait),
+            }
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
     }
 
     fn dialled(peers: &Peers) -> Vec<String> {
@@ -315,7 +322,7 @@ mod tests {
         let peers = peers(&[1]);
         let _visit = enter(&peers, 2, "moved:1");
         peers.set_members(VERSION, &members(&[1, 2]));
-        assert_eq!(peers.addresses_of(NODE_2), ["host2:1", "moved:1"]);
+        assert_eq!(peers.addresses_of(NODE_2), ["moved:1", "host2:1"]);
     }
 
     #[test]

@@ -193,7 +193,8 @@ async fn three_nodes_hear_each_other_in_order() {
             assert!(node.inbox.of(from).into_iter().eq((0..1000).map(|number| envelope(from, number))));
         }
         assert_eq!(node.metric("envelopes_total", &[("direction", "in")]), 2000);
-        assert_eq!(node.metric("bytes_total", &[("direction", "in")]), 2000 * 20);
+        let of_keep_alives = node.metric("bytes_total", &[("direction", "in")]) - 2000 * 20;
+        assert_eq!(of_keep_alives % 8, 0);
     }
     for node in nodes {
         node.stop().await;
