@@ -1,7 +1,7 @@
 //! The processes of a cluster's nodes: their starts, signals and ends.
 
 use std::fs::File;
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -16,14 +16,21 @@ impl Processes {
 
     /// Starts a node's process.
     pub fn restart(&mut self, id: u64) {
+        self.restart_with(id, &self.arguments(id));
+    }
+
+    /// Starts a node's process with other arguments than [`Processes::arguments`].
+    pub fn restart_with(&mut self, id: u64, arguments: &[String]) {
         let log = File::options().create(true).append(true).open(self.log_path(id)).expect("the log can be opened");
         let errors = log.try_clone().expect("a file can be shared");
         let mut program = ukehi();
-        if self.node(id).version == Version::Previous {
-            program.env("UKEHI_TEST_COMPONENT", earlier_component());
+        match self.node(id).version {
+            Version::Previous => _ = program.env("UKEHI_TEST_COMPONENT", earlier_component()),
+            Version::Other => program = Command::new(std::env::var_os("UKEHI_OTHER").expect("UKEHI_OTHER is set")),
+            Version::Present => {}
         }
         let child = program
-            .args(self.arguments(id))
+            .args(arguments)
             .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log)
