@@ -184,7 +184,8 @@ impl Network {
             has_other_address: receiver.table.is_other_address(from.1, &announced),
             was_refused: known.refused.contains(&announced),
         };
-        let member = Presence { is_connected: known.incoming.is_some(), silent_for: now - known.heard };
+        let member =
+            Presence { is_connected: known.incoming.is_some(), sends_keep_alives: true, silent_for: now - known.heard };
         match if self.mutation == Some(Mutation::NewestConnectionWins) {
             Admission::Accept
         } else {
