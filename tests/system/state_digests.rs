@@ -95,13 +95,15 @@ fn finds_and_replaces(engine: fn() -> Option<EngineKind>) {
     nodes[0].node.propose("1").expect("it commits");
     for wrong in &nodes {
         wrong.errors.store(1, Ordering::Relaxed);
-        nodes[0].node.propose("10").expect("it commits");
+        let index = nodes[0].node.propose("10").expect("it commits");
         let id = wrong.node.status().expect("it is there").id;
         until("it is found out", || wrong.node.status().is_ok_and(|status| status.states.differed == 1));
         let sums = || nodes.iter().map(|node| node.node.query("").ok()).collect::<Option<Vec<_>>>();
         until("all have the same sum", || sums().is_some_and(|sums| sums.iter().all(|sum| *sum == sums[0])));
         let is_well = |node: &TestNode| node.node.status().is_ok_and(|status| status.states.differing.is_empty());
         until("nobody differs any more", || nodes.iter().all(is_well));
+        // Until then, its state is a copy, which does not count against the next wrong one.
+        until("its new state is confirmed", || wrong.node.status().is_ok_and(|status| status.states.equal_at > index));
         let others = nodes.iter().filter(|other| other.node.status().is_ok_and(|status| status.id != id));
         assert!(others.count() == 2);
     }
