@@ -35,6 +35,12 @@ pub(crate) const WITNESS_NOTICES: FeatureLevel = FeatureLevel(4);
 /// The feature level from which a node stores what it has committed alone, and an alarm about it.
 pub(crate) const STORED_ALARMS: FeatureLevel = FeatureLevel(4);
 
+/// The feature level from which nodes record and report that their states are copies.
+pub(crate) const COPIED_STATES: FeatureLevel = FeatureLevel(4);
+
+/// The feature level from which a node records that it has bootstrapped a second cluster.
+pub(crate) const SECOND_CLUSTERS: FeatureLevel = FeatureLevel(4);
+
 /// The longest address, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 

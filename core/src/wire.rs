@@ -13,7 +13,6 @@ use encoding::out_of_range;
 use entry_list::encode_before_list;
 use ranges::entry_is_valid;
 
-mod acted_alone;
 pub(crate) mod encoding;
 mod entry_list;
 mod ranges;
@@ -22,7 +21,6 @@ pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use acted_alone::ActedAlone;
 pub use encoding::WireError;
 pub(crate) use encoding::{LIMIT, decode, encode, encode_with_room};
 pub(crate) use entry_list::{EncodedEntries, EncodedList};
@@ -126,7 +124,7 @@ fn numbers_are_valid(message: &Message) -> bool {
             FoundingAnswer::OtherFounders { founders } => founders.len() <= MAX_VOTERS,
         },
         Message::StateDigestRequest(m) => index(m.index),
-        Message::StateDigestResponse(m) => index(m.index),
+        Message::StateDigestResponse(m) | Message::CopiedDigestResponse(m) => index(m.index),
         Message::SnapshotRequest(m) => index(m.from),
         Message::TimeNotice(m) => m.time < Timestamp(LIMIT),
         Message::WitnessNotice(_) => true,

@@ -94,7 +94,6 @@ fn golden_bytes_of_level_3() {
         ),
         (Message::SnapshotRequest(SnapshotRequest { term, from: index }), vec![21, 2, 0xAC, 2]),
         (Message::TimeNotice(TimeNotice { term, time: Timestamp(300) }), vec![22, 2, 0xAC, 2]),
-        (Message::WitnessNotice(crate::message::WitnessNotice { can_write: true }), vec![23, 1]),
     ] {
         let bytes = encode_envelope(&envelope(message.clone()));
         assert_eq!(bytes, [&[3][..], &[0; 16], &[0, 1], &[0; 8], &[2], &expected].concat());
@@ -105,6 +104,34 @@ fn golden_bytes_of_level_3() {
     let kept = [&[5, 0xAC, 2, 7, 3][..], &[0; 16], &[0], &[0; 8], &[0]].concat();
     assert_eq!(record.operation(), Operation::HardState(kept.clone()));
     assert_eq!(HardStateRecord::decode(&kept), Ok(record));
+}
+
+/// The messages and the hard state that feature level 4 has added.
+#[test]
+fn golden_bytes_of_level_4() {
+    let (term, index) = (Term(2), LogIndex(300));
+    let response = StateDigestResponse { term, index, digest: None, verdict: DigestVerdict::Open };
+    for (message, expected) in [
+        (Message::WitnessNotice(crate::message::WitnessNotice { can_write: true }), vec![23, 1]),
+        (Message::CopiedDigestResponse(response), vec![24, 2, 0xAC, 2, 0, 0]),
+    ] {
+        assert_eq!(
+            encode_envelope(&envelope(message)),
+            [&[3][..], &[0; 16], &[0, 1], &[0; 8], &[2], &expected].concat()
+        );
+    }
+
+    let state = PersistentState { current_term: Term(7), voted_for: NodeId(3) };
+    let record = HardStateRecord { state, wrong_before: index, ..HardStateRecord::default() };
+    let committed = EntryId { term, index };
+    let acted_alone = Some(stored::ActedAlone { cluster: ClusterId([8; 16]), committed, contradicted_by: NodeId(4) });
+    let marks = stored::Marks { is_copy: true, called_by: ClusterId([9; 16]), acted_alone };
+    let marked = stored::MarkedHardState { record, marks };
+    let marks = [&[6, 1][..], &[9; 16], &[1], &[8; 16], &[2, 0xAC, 2, 4]].concat();
+    let kept = [&marks[..], &[0xAC, 2, 7, 3], &[0; 16], &[0], &[0; 8], &[0]].concat();
+    assert_eq!(marked.operation(), Operation::HardState(kept.clone()));
+    assert_eq!(marked.proven(), kept[..kept.len() - 1], "the MAC covers all but itself");
+    assert_eq!(stored::MarkedHardState::decode(&kept), Ok(marked));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::mutations::Mutation;
 use crate::node::Node;
 use crate::node::role::Role;
 use crate::types::{EntryId, Instant, NodeId};
-use crate::wire::ActedAlone;
+use crate::wire::stored::ActedAlone;
 
 /// The shortest time between two writes to the disk that only name a later entry.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
