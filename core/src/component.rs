@@ -46,7 +46,7 @@ mod witness;
 mod bindings {
     wit_bindgen::generate!({
         path: "../wit",
-        world: "comparing-raft-node",
+        world: "full-raft-node",
         ownership: Borrowing { duplicate_if_necessary: true },
         generate_all,
     });
