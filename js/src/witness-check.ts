@@ -35,6 +35,14 @@ interface Attempt {
   found: WitnessObject | undefined;
 }
 
+/** The result of a round. */
+interface Round {
+  /** The object, if one of the writes has replaced it. */
+  object: WitnessObject | undefined;
+  /** A write without a definite answer. */
+  failed: PromiseRejectedResult | undefined;
+}
+
 /** How far a node has checked its storage. A failed check is final: another one could pass by chance. */
 export class AtomicityCheck {
   #passedRounds = 0;
@@ -48,19 +56,27 @@ export class AtomicityCheck {
   /**
    * Makes the remaining rounds, before a write that replaces `version`. Returns the version that has taken
    * its place with the same meaning; `undefined` if another write came between.
+   *
+   * If parallel writes fail, the check stays open. That fails a write which would only prove this node's access,
+   * so the pair is not ready. Other writes go on, so that it can still fail over.
    */
-  async finish(requests: Requests, version: string): Promise<string | undefined> {
+  async finish(requests: Requests, version: string, bytes: Uint8Array): Promise<string | undefined> {
     if (this.#passedRounds >= ROUNDS) return version;
     let object = await requests.read();
     if (object?.version !== version) return undefined;
     // An empty object is replaced by a new one, and the check comes before the write after that.
     if (object.bytes.length !== LENGTH || object.bytes[0] !== FORMAT) return version;
-    while (object && this.#passedRounds < ROUNDS) object = await this.#race(requests, object);
+    const isProof = meaningOf(bytes) === meaningOf(object.bytes);
+    while (object && this.#passedRounds < ROUNDS) {
+      const round: Round = await this.#race(requests, object);
+      object = round.object;
+      if (round.failed && (isProof || !object)) throw round.failed.reason;
+      if (round.failed) break;
+    }
     return object?.version;
   }
 
-  /** Makes a round. Returns the object if one of the writes has replaced it. */
-  async #race(requests: Requests, object: WitnessObject): Promise<WitnessObject | undefined> {
+  async #race(requests: Requests, object: WitnessObject): Promise<Round> {
     const began = performance.now();
     const parallel = await Promise.all(Array.from({ length: PARALLEL_WRITES }, () => writeAgain(requests, object)));
     const late = await writeAgain(requests, object);
@@ -76,13 +92,17 @@ export class AtomicityCheck {
     const [winner] = landed;
     // A write that has failed may have succeeded, unless the program fails for each false condition.
     const failsForConflicts = winner && late !== winner && late.answer.status === 'rejected';
-    for (const { answer } of attempts.filter((attempt) => attempt !== winner))
-      if (answer.status === 'rejected' && !failsForConflicts) throw answer.reason;
-    if (!winner) return undefined;
-    this.#passedRounds += Math.min(Math.max(Math.floor((performance.now() - began) / ROUND_MS), 1), ROUNDS / 2);
-    return hasBytes(late.found, winner.bytes) ? late.found : undefined;
+    const others = failsForConflicts ? [] : attempts.filter((attempt) => attempt !== winner);
+    const failed = others.map(({ answer }) => answer).find((answer) => answer.status === 'rejected');
+    if (winner && !failed)
+      this.#passedRounds += Math.min(Math.max(Math.floor((performance.now() - began) / ROUND_MS), 1), ROUNDS / 2);
+    return { object: winner && hasBytes(late.found, winner.bytes) ? late.found : undefined, failed };
   }
 }
+
+/** An object without its random bytes and its checksum. */
+const meaningOf = (bytes: Uint8Array): string =>
+  [bytes.subarray(0, RANDOM_AT), bytes.subarray(RANDOM_AT + RANDOM_LENGTH, -4)].join();
 
 /** Whether an object has this content. */
 export const hasBytes = (object: WitnessObject | undefined, bytes: Uint8Array): boolean =>

@@ -97,7 +97,7 @@ async function carryOut(
 ): Promise<WitnessObject | undefined> {
   if (!write) return requests.read();
   check.verdict();
-  const version = write.version && (await check.finish(requests, write.version));
+  const version = write.version && (await check.finish(requests, write.version, write.bytes));
   if (write.version && !version) return requests.read();
   try {
     await requests.write(version, write.bytes);

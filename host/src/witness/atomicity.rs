@@ -40,7 +40,15 @@ impl AtomicityCheck {
 
     /// Makes the remaining rounds, before a write that replaces `version`. Returns the version that
     /// has taken its place with the same meaning; `None` if another write came between.
-    pub(super) async fn finish(&self, witness: &impl Witness, mut version: String) -> Result<Option<String>, String> {
+    ///
+    /// If parallel writes fail, the check stays open. That fails a write which would only prove this
+    /// node's access, so the pair is not ready. Other writes go on, so that it can still fail over.
+    pub(super) async fn finish(
+        &self,
+        witness: &impl Witness,
+        mut version: String,
+        bytes: &[u8],
+    ) -> Result<Option<String>, String> {
         if witness.is_known_to_be_atomic() || self.passed_rounds.load(Relaxed) >= ROUNDS {
             return Ok(Some(version));
         }
@@ -48,33 +56,40 @@ impl AtomicityCheck {
         // An empty object is replaced by a new one, and the check comes before the write after that.
         let Some(record) = WitnessRecord::decode(&found.bytes) else { return Ok(Some(version)) };
         while self.passed_rounds.load(Relaxed) < ROUNDS {
-            let Some(written) = self.race(witness, record, &version).await? else { return Ok(None) };
+            let (written, error) = self.race(witness, record, &version).await?;
+            let Some(written) = written else { return error.map_or(Ok(None), Err) };
             let Some(found) = in_time(witness.read()).await?.filter(|it| it.bytes == written) else { return Ok(None) };
             version = found.version;
+            if let Some(error) = error {
+                let is_proof = WitnessRecord::decode(bytes)
+                    .is_some_and(|new| WitnessRecord { write: record.write, ..new } == record);
+                return if is_proof { Err(error) } else { Ok(Some(version)) };
+            }
         }
         self.verdict().map(|()| Some(version))
     }
 
     /// Makes a round, which counts if one write succeeds and the others are refused. A write without
-    /// such an answer may have succeeded, too. Returns the bytes that were written.
+    /// such an answer may have succeeded, too. Returns the bytes that were written, and the first error.
     async fn race(
         &self,
         witness: &impl Witness,
         record: WitnessRecord,
         version: &str,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<(Option<Vec<u8>>, Option<String>), String> {
         let (write, began) = (|| write_again(witness, record, version), Instant::now());
         let answers: [_; 4] = tokio::join!(write(), write(), write(), write()).into();
         if answers.iter().flatten().flatten().count() > 1 {
             self.has_failed.store(true, Relaxed);
         }
         self.verdict()?;
-        let written = answers.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().next();
-        if written.is_some() {
+        let error = answers.iter().find_map(|answer| answer.clone().err());
+        let written = answers.into_iter().flatten().flatten().next();
+        if written.is_some() && error.is_none() {
             let rounds = u32::try_from(began.elapsed().as_millis() / ROUND_TIME.as_millis()).unwrap_or(ROUNDS);
             self.passed_rounds.fetch_add(rounds.clamp(1, ROUNDS / 2), Relaxed);
         }
-        Ok(written)
+        Ok((written, error))
     }
 }
 
@@ -178,9 +193,9 @@ mod tests {
     async fn a_round_without_definite_answers_does_not_count() {
         let (own, check) = (Own::new().await, AtomicityCheck::default());
         own.fails_on_conflicts.store(true, Relaxed);
-        assert_eq!(own.hold(own.found().await.0, &check).await, Err("503".to_owned()));
-        assert_eq!((own.found().await.1, check.passed_rounds.load(Relaxed)), (FREE, 0));
-        own.fails_on_conflicts.store(false, Relaxed);
-        assert_eq!(own.hold(own.found().await.0, &check).await, Ok(HELD));
+        let proof = WitnessWrite { version: Some(own.found().await.0), bytes: FREE.encode() };
+        assert_eq!(own.carry_out(Some(proof), &check).await, Err("503".to_owned()));
+        assert_eq!(own.hold(own.found().await.0, &check).await, Ok(HELD), "the pair can still fail over");
+        assert_eq!(check.passed_rounds.load(Relaxed), 0);
     }
 }

@@ -29,7 +29,7 @@ impl<W: Witness> AnyWitness for W {
             let Some(WitnessWrite { mut version, bytes }) = write else { return in_time(self.read()).await };
             check.verdict()?;
             if let Some(read) = version {
-                let Some(checked) = check.finish(self, read).await? else { return in_time(self.read()).await };
+                let Some(checked) = check.finish(self, read, &bytes).await? else { return in_time(self.read()).await };
                 version = Some(checked);
             }
             let written = in_time(self.write(version.as_deref(), &bytes)).await;
