@@ -161,7 +161,7 @@ groups:
         expr: max_over_time(amaters_cluster_divergences_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} holds another log than its peers, and ends"
+          summary: "{{ $labels.instance }} holds another log than its peers, or has begun a second cluster, and ends: see its log"
           what_to_do: docs/encryption.md#verify-a-log
       - alert: UkehiStateDiffered
         expr: increase(amaters_cluster_state_differences_total[1h]) > 0

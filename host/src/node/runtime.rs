@@ -311,28 +311,40 @@ impl NodeRuntime {
     /// Creates an engine with the state of the newest valid snapshot, and puts invalid ones aside.
     /// Without a valid snapshot, the journal must be complete, which the core checks.
     fn engine_from_snapshot(&mut self) -> RaftResult<BoxedEngine> {
+        // These are put aside last. If none has its digest, the fault is likely the program's.
+        let mut mismatched = Vec::new();
         loop {
             let mut engine = self.new_engine()?;
-            let store = engine.driver().snapshots();
-            let stored = store.list().map_err(storage_failed)?;
-            let [newest, older @ ..] = stored.as_slice() else { return Ok(engine) };
-            let began = Instant::now();
-            let Err(error) = restore_snapshot(engine.as_mut(), *newest) else {
+            let mut stored = engine.driver().snapshots().list().map_err(storage_failed)?;
+            stored.retain(|snapshot| !mismatched.iter().any(|(id, _)| *id == snapshot.id));
+            if let [newest, older @ ..] = stored.as_slice() {
+                let began = Instant::now();
+                match restore_snapshot(engine.as_mut(), *newest) {
+                    Err(RaftError::Engine(EngineError::Snapshot(reason))) => {
+                        put_aside(engine.driver(), newest.id, &reason)?;
+                        continue;
+                    }
+                    restored => restored?,
+                }
+                match engine.driver().restored_digest().map_or(Ok(()), |digest| engine.check_restored(digest)) {
+                    Err(EngineError::Snapshot(reason)) => {
+                        mismatched.push((newest.id, reason));
+                        continue;
+                    }
+                    checked => checked?,
+                }
                 engine.remember(older)?;
-                tracing::info!(
-                    "snapshot {} was read: {} bytes in {} ms",
-                    newest.id,
-                    newest.bytes,
-                    began.elapsed().as_millis()
-                );
-                return Ok(engine);
-            };
-            let RaftError::Engine(EngineError::Snapshot(reason)) = error else { return Err(error) };
-            tracing::error!(
-                "snapshot {} can't be used and was put aside; trying the previous one: {reason}",
-                newest.id
-            );
-            engine.driver().snapshots().put_aside(newest.id).map_err(storage_failed)?;
+                let (id, bytes, ms) = (newest.id, newest.bytes, began.elapsed().as_millis());
+                tracing::info!("snapshot {id} was read: {bytes} bytes in {ms} ms");
+            } else if let [(id, reason), _, ..] = mismatched.as_slice() {
+                return Err(EngineError::Snapshot(format!(
+                    "none of them has its digest, and they were left as they are. Start the program that wrote them, or \
+                     give this node an empty directory if a majority of the others runs. About snapshot {id}: {reason}"
+                ))
+                .into());
+            }
+            mismatched.iter().try_for_each(|(id, reason)| put_aside(engine.driver(), *id, reason))?;
+            return Ok(engine);
         }
     }
 
@@ -367,6 +379,11 @@ fn storage_failed(error: SnapshotStoreError) -> RaftError {
     RaftError::Storage(Box::new(error))
 }
 
+fn put_aside(driver: &mut EffectHandler, id: EntryId, reason: &str) -> RaftResult<()> {
+    tracing::error!("snapshot {id} can't be used and was put aside; trying the previous one: {reason}");
+    driver.snapshots().put_aside(id).map_err(storage_failed)
+}
+
 /// Restores a complete snapshot into the core and the state machine.
 fn restore_snapshot(engine: &mut (dyn Engine<EffectHandler> + Send), stored: StoredSnapshot) -> RaftResult<()> {
     let mut offset = 0;
@@ -388,9 +405,6 @@ fn restore_snapshot(engine: &mut (dyn Engine<EffectHandler> + Send), stored: Sto
     expect_state(engine.driver(), stored.id)?;
     if !engine.driver().is_restored() {
         return Err(EngineError::Snapshot(format!("it is cut short after {offset} bytes")).into());
-    }
-    if let Some(digest) = engine.driver().restored_digest() {
-        engine.check_restored(digest)?;
     }
     Ok(())
 }
