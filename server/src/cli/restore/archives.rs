@@ -127,6 +127,11 @@ fn following(runs: &[Run], last: LogIndex) -> Option<&Run> {
 const ADD_ARCHIVES: Advice =
     Advice("add the archives of the other nodes with further --archive, or use a later backup");
 
+const LEAVE_OUT: Advice = Advice(
+    "add the archives of the other nodes with further --archive. To do without the damaged file, move it out of the \
+     archive, or set --until to a time",
+);
+
 /// Chooses runs that follow each other.
 fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) -> Result<Plan> {
     let (mut plan, mut last, mut ended) = (Plan::default(), backup.last.index, backup.time);
@@ -137,8 +142,14 @@ fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) ->
             return Ok(plan);
         }
     }
-    // Usually a crash has torn the end, and another file has its entries.
-    let damaged = damaged.iter().filter(|damage| following(runs, damage.after.max(backup.last.index)).is_none());
+    let damaged = damaged.iter().filter(|damage| {
+        if damage.hides_records {
+            // Only the node's next file shows how far the unreadable one goes.
+            return damage.next_file.is_none_or(|first| first > last.next());
+        }
+        // Usually a crash has torn the end, and another file has its entries.
+        following(runs, damage.after.max(backup.last.index)).is_none()
+    });
     let hides_records = damaged.clone().any(|damage| damage.hides_records);
     let damaged: Vec<_> = damaged.map(|damage| damage.description.clone()).collect();
     let reason = if damaged.is_empty() { String::new() } else { format!(" ({})", damaged.join("; ")) };
@@ -162,7 +173,7 @@ fn choose(runs: &[Run], backup: &BackupEnd, until: Until, damaged: &[Damage]) ->
             utc(time)
         ),
         Until::Latest if hides_records => {
-            return Err(anyhow!("the entries after {last} can't be read{reason}: {possible}").context(ADD_ARCHIVES));
+            return Err(anyhow!("any entries after {last} can't be read{reason}: {possible}").context(LEAVE_OUT));
         }
         Until::Latest => plan.damaged = damaged,
     }
@@ -252,6 +263,7 @@ mod tests {
         let damaged = damaged.map(|(after, name)| Damage {
             after: LogIndex(after),
             hides_records: false,
+            next_file: None,
             description: name.to_owned(),
         });
         let runs = runs(&[(1, 20), (21, 60)]);
@@ -264,11 +276,22 @@ mod tests {
 
     #[test]
     fn an_unreadable_last_file_is_only_left_out_on_request() {
-        let damaged = [Damage { after: LogIndex(20), hides_records: true, description: "no header".to_owned() }];
-        let plan = |ranges, until| choose(&runs(ranges), &BACKUP, until, &damaged);
+        let plan = |ranges, until| choose(&runs(ranges), &BACKUP, until, &[without_header(None)]);
         let refusal = plan(&[(1, 20)], Until::Latest).expect_err("it has later entries");
         assert!(format!("{refusal:#}").contains("after 20 can't be read (no header)"), "{refusal:#}");
         plan(&[(1, 20)], Until::Time(Timestamp(20_000))).expect("the time is before it");
-        plan(&[(1, 30)], Until::Latest).expect("another file has them");
+        plan(&[(1, 30)], Until::Latest).expect_err("it may go further than another node's file");
+    }
+
+    #[test]
+    fn an_unreadable_file_is_replaced_by_entries_up_to_the_next_one() {
+        let plan = |last| choose(&runs(&[(1, last)]), &BACKUP, Until::Latest, &[without_header(Some(LogIndex(31)))]);
+        plan(29).expect_err("it may have entry 30");
+        assert!(plan(30).expect("another file has all its entries").damaged.is_empty());
+    }
+
+    /// A file that begins with entry 21.
+    fn without_header(next_file: Option<LogIndex>) -> Damage {
+        Damage { after: LogIndex(20), hides_records: true, next_file, description: "no header".to_owned() }
     }
 }

@@ -12,7 +12,7 @@ use amaters_cluster_core::{ClusterId, Timestamp};
 use anyhow::{Result, anyhow, ensure};
 
 use super::archives::{BackupEnd, utc};
-use super::runs::Contents;
+use super::runs::{Contents, hides_records};
 use super::until::Until;
 use crate::cli::Advice;
 
@@ -135,8 +135,12 @@ impl Histories {
             choices.extend(self.other_cluster(cluster, history, until)?);
         }
         for dir in &self.replaced {
-            let period = period(&archive_files(dir)?)?;
-            if let Some((_, ended)) = period.filter(|&(began, ended)| self.overlaps(began, ended, until)) {
+            let files = archive_files(dir)?;
+            if let Some(unreadable) = unreadable(&files)? {
+                choices.push(format!("only --archive {}: {unreadable}", dir.display()));
+            } else if let Some((_, ended)) =
+                period(&files)?.filter(|&(began, ended)| self.overlaps(began, ended, until))
+            {
                 let (dir, ended) = (dir.display(), utc(ended));
                 choices.push(format!("only --archive {dir}: entries until {ended} that the node's log has lost since"));
             }
@@ -158,12 +162,19 @@ impl Histories {
         )))
     }
 
-    /// Describes a cluster if it has entries between the backup and `until`.
+    /// Describes a cluster if it may have entries between the backup and `until`.
     fn other_cluster(&self, cluster: ClusterId, history: &History, until: Until) -> Result<Option<String>> {
+        let line = self.line_to(cluster);
+        let choice = |entries: String| match &line {
+            Ok(_) => format!("--follow {cluster}: {entries}"),
+            Err(reason) => format!("cluster {cluster}, {entries}, can't be followed: {reason}"),
+        };
+        if let Some(unreadable) = unreadable(&history.files)? {
+            return Ok(Some(choice(unreadable)));
+        }
         let Some((began, ended)) = period(&history.files)? else { return Ok(None) };
         // The archive of a recovered cluster begins with entries of its parent.
         let began = history.lineage.as_ref().map_or(began, |lineage| began.max(lineage.time));
-        let line = self.line_to(cluster);
         // A descendant is newer than the backup, even if its clocks are behind.
         let is_newer = self.overlaps(began, ended, until) || line.is_ok() && began <= until.timestamp();
         let origin = history.lineage.as_ref().map_or_else(String::new, |lineage| {
@@ -175,16 +186,23 @@ impl Histories {
             format!("'{name}', {how} from the state of {parent} at {}, ", utc(*time))
         });
         let entries = format!("{origin}with entries from {} until {}", utc(began), utc(ended));
-        Ok(is_newer.then(|| match line {
-            Ok(_) => format!("--follow {cluster}: {entries}"),
-            Err(reason) => format!("cluster {cluster}, {entries}, can't be followed: {reason}"),
-        }))
+        Ok(is_newer.then(|| choice(entries)))
     }
 
     /// Whether a period has times after the backup, and up to `until`.
     fn overlaps(&self, began: Timestamp, ended: Timestamp, until: Until) -> bool {
         ended > self.backup.time && began <= until.timestamp()
     }
+}
+
+/// Describes the first of these files whose entries can't be read, and so may be of any time.
+fn unreadable(files: &[PathBuf]) -> Result<Option<String>> {
+    for path in files {
+        if hides_records(path)? {
+            return Ok(Some(format!("with entries of unknown times in the damaged file {}", path.display())));
+        }
+    }
+    Ok(None)
 }
 
 /// The times of the first and the last entry in these files; `None` if they have none. Only the first
@@ -213,4 +231,29 @@ fn times_in_first<'a>(files: impl Iterator<Item = &'a PathBuf>) -> Result<Vec<Ti
 /// The cluster that the directories above a file name.
 fn cluster_in_path(file: &Path) -> Option<ClusterId> {
     file.parent()?.parent()?.file_name()?.to_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use amaters_cluster_core::{EntryId, LogIndex, Term};
+
+    use super::*;
+
+    #[test]
+    fn a_cluster_with_an_unreadable_file_is_listed() {
+        let last = EntryId { term: Term(1), index: LogIndex(10) };
+        let backup = BackupEnd { cluster: ClusterId([1; 16]), last, time: Timestamp(10_000), is_sealed: false };
+        let (archive, other) = (tempfile::tempdir().expect("a temporary directory"), ClusterId([2; 16]));
+        let dir = archive.path().join(other.to_string()).join("node-1");
+        fs::create_dir_all(&dir).expect("a new directory");
+        let with_file = |bytes: &[u8]| {
+            fs::write(dir.join("b-Z.entries"), bytes).expect("it is written");
+            Histories::read(&[archive.path().to_owned()], &backup).expect("an archive").expect_one_line(Until::Latest)
+        };
+        with_file(&[]).expect("an empty file hides nothing");
+        let refusal = format!("{:#}", with_file(&[0; 200]).expect_err("it may be the newer history"));
+        assert!(refusal.contains(&format!("cluster {other}, with entries of unknown times")), "{refusal}");
+    }
 }

@@ -28,6 +28,8 @@ pub(super) struct Damage {
     pub(super) after: LogIndex,
     /// Whether it makes records unreadable that may be whole. A crash only tears the last one.
     pub(super) hides_records: bool,
+    /// The first entry of the same node's next file, before which those records end; `None` if unknown.
+    pub(super) next_file: Option<LogIndex>,
     pub(super) description: String,
 }
 
@@ -43,7 +45,7 @@ impl Contents {
     pub(super) fn after(from: LogIndex, files: &[PathBuf]) -> Result<Self> {
         let mut contents = Self::default();
         for path in files.iter().filter(|path| !is_followed_by_needed(path, files, from)) {
-            contents.add(path)?;
+            contents.add(path, next_file(path, files))?;
         }
         Ok(contents)
     }
@@ -51,17 +53,17 @@ impl Contents {
     /// Reads one file.
     pub(super) fn of(path: &Path) -> Result<Self> {
         let mut contents = Self::default();
-        contents.add(path)?;
+        contents.add(path, None)?;
         Ok(contents)
     }
 
     /// Damage is noted, since another file may have its entries.
-    fn add(&mut self, path: &Path) -> Result<()> {
+    fn add(&mut self, path: &Path, next_file: Option<LogIndex>) -> Result<()> {
         let mut after = first_index(path).map_or(LogIndex::NONE, LogIndex::previous);
         let mut file = match ArchiveReader::open(path) {
             Err(error @ ArchiveError::Damaged { .. }) => {
-                let hides_records = fs::metadata(path)?.len() > ArchiveHeader::BYTES;
-                self.damaged.push(Damage { after, hides_records, description: error.to_string() });
+                let hides_records = hides_records(path)?;
+                self.damaged.push(Damage { after, hides_records, next_file, description: error.to_string() });
                 return Ok(());
             }
             opened => opened?,
@@ -81,7 +83,12 @@ impl Contents {
                 }
                 Ok(None) => break,
                 Err(error @ ArchiveError::Damaged { .. }) => {
-                    self.damaged.push(Damage { after, hides_records: false, description: error.to_string() });
+                    self.damaged.push(Damage {
+                        after,
+                        hides_records: false,
+                        next_file,
+                        description: error.to_string(),
+                    });
                     file.skip_damage()?;
                 }
                 Err(error) => return Err(error.into()),
@@ -160,9 +167,20 @@ fn entry(record: &ArchivedEntries, index: LogIndex) -> Option<(EntryId, Timestam
 /// Whether the same node's next file begins at the backup or before, so that this file is not needed.
 /// Of files that begin with the same entry, only one has records.
 fn is_followed_by_needed(path: &Path, files: &[PathBuf], backup: LogIndex) -> bool {
-    let Some(own) = first_index(path) else { return false };
+    next_file(path, files).is_some_and(|first| first <= backup.next())
+}
+
+/// The first entry of the same node's next file.
+fn next_file(path: &Path, files: &[PathBuf]) -> Option<LogIndex> {
+    let own = first_index(path)?;
     let of_node = files.iter().filter(|other| other.parent() == path.parent());
-    of_node.filter_map(|other| first_index(other)).any(|first| first > own && first <= backup.next())
+    of_node.filter_map(|other| first_index(other)).filter(|first| *first > own).min()
+}
+
+/// Whether a file has a damaged header, and more after it.
+pub(super) fn hides_records(path: &Path) -> Result<bool> {
+    let is_damaged = matches!(ArchiveReader::open(path), Err(ArchiveError::Damaged { .. }));
+    Ok(is_damaged && fs::metadata(path)?.len() > ArchiveHeader::BYTES)
 }
 
 #[cfg(test)]
