@@ -74,7 +74,7 @@ pub struct NodeView {
     /// The member's last log entry, according to itself or the leader; null if neither knows.
     pub last: Option<u64>,
     /// Whether the member seems to be down: it does not answer or, if it has no admin address, the
-    /// leader does not hear from it.
+    /// leader does not hear from it, or an election waits for it.
     pub away: bool,
     /// The member's status; null if it did not answer.
     pub status: Option<StatusView>,
@@ -115,8 +115,11 @@ pub(super) fn leader_id(nodes: &[NodeView]) -> Option<u64> {
 /// other process that has answered and was not removed. `None` without an answer.
 pub(super) fn nodes_of<'a>(answers: impl Iterator<Item = &'a StatusView>) -> Option<Vec<NodeView>> {
     let own = |status: &StatusView| status.members.iter().find(|member| member.id == status.id).cloned();
-    // A node may have been asked by two names.
-    let process = |status: &StatusView| (status.id, status.cluster_id.clone(), own(status).and_then(|own| own.admin));
+    // A node may have been asked by two names. It has one role and one term at a time.
+    let process = |status: &StatusView| {
+        let addresses = own(status).map(|own| (own.address, own.admin));
+        (status.id, status.cluster_id.clone(), addresses, status.term, status.role.to_string())
+    };
     let mut statuses: Vec<_> = answers.collect();
     statuses.sort_by_key(|status| process(status));
     statuses.dedup_by_key(|status| process(status));
@@ -147,13 +150,16 @@ pub(super) fn nodes_of<'a>(answers: impl Iterator<Item = &'a StatusView>) -> Opt
 /// Sets `last` and `away` of nodes that did not answer to what the leader knows about them.
 fn add_leader_view(nodes: &mut [NodeView]) {
     let peers = leader(nodes).and_then(|(_, status)| Some(status?.peers.clone())).unwrap_or_default();
+    let awaited: Vec<u64> =
+        nodes.iter().filter_map(|node| node.status.as_ref()).flat_map(|it| it.awaited.clone()).collect();
     for node in nodes {
         let peer = peers.iter().find(|peer| peer.id == node.member.id);
         let told = peer.map(|peer| peer.match_index).filter(|index| *index > 0);
         node.last = node.status.as_ref().map(|status| status.last).or(told);
-        // A node without an admin address for others can't be queried, so only the leader can tell
+        // A node without an admin address for others can't be queried, so only the others can tell
         // whether it is down.
-        node.away &= node.status.is_none() && (node.member.admin.is_some() || peer.is_none_or(|peer| peer.failed));
+        let is_missed = peer.map_or(awaited.contains(&node.member.id), |peer| peer.failed);
+        node.away &= node.status.is_none() && (node.member.admin.is_some() || is_missed);
     }
 }
 

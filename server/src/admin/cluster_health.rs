@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{self, NodeView};
 use super::key_fingerprints::differing_keys;
 use super::members::MemberRoleView;
-use super::view::{RoleView, StatusView};
+use super::view::{PeerView, RoleView, StatusView};
 use super::witness;
 
 /// Time in milliseconds after which a stalled disk is reported.
@@ -63,6 +63,8 @@ impl ClusterHealth {
             1 => format!("Node {} does not answer. ", listed(&away, "and")),
             _ => format!("Nodes {} do not answer. ", listed(&away, "and")),
         };
+        let unasked = unasked(nodes, &statuses, leader);
+        missing += unasked.as_deref().unwrap_or_default();
         if let Some((headline, detail)) = conflicts::find(&statuses) {
             return Self::new(Severity::Unavailable, headline.to_owned(), missing + &detail);
         }
@@ -82,6 +84,7 @@ impl ClusterHealth {
             .or_else(|| of_members(nodes, &statuses, leader));
         match witness::with_problem(problem, &statuses, leader) {
             Some(reason) => Self::new(Severity::Degraded, headline, missing + &reason),
+            None if unasked.is_some() => Self::new(Severity::Healthy, headline, missing + "No problem is reported."),
             None => Self::new(Severity::Healthy, headline, all_up(nodes)),
         }
     }
@@ -89,6 +92,21 @@ impl ClusterHealth {
     fn new(severity: Severity, headline: String, detail: String) -> Self {
         Self { severity, headline, detail }
     }
+}
+
+/// What the leader knows about a node; `None` if the leader has not answered.
+fn seen_by<'a>(leader: u64, statuses: &[&'a StatusView], node: &NodeView) -> Option<&'a PeerView> {
+    statuses.iter().find(|status| status.id == leader)?.peers.iter().find(|peer| peer.id == node.member.id)
+}
+
+/// Names the nodes that could not be asked, and about which the answers say nothing.
+fn unasked(nodes: &[NodeView], statuses: &[&StatusView], leader: Option<u64>) -> Option<String> {
+    let is_seen = |node: &NodeView| leader.is_some_and(|leader| seen_by(leader, statuses, node).is_some());
+    let unasked =
+        ids(nodes, |node| node.status.is_none() && node.member.admin.is_none() && !node.away && !is_seen(node));
+    let (nodes, were) = if unasked.len() == 1 { ("Node", "was") } else { ("Nodes", "were") };
+    (!unasked.is_empty())
+        .then(|| format!("{nodes} {} {were} not asked, for lack of a known admin address. ", listed(&unasked, "and")))
 }
 
 /// Names nodes with another key than the leader, or than most nodes.
@@ -113,19 +131,25 @@ fn outage(nodes: &[NodeView], statuses: &[&StatusView], leader: u64) -> Option<S
         return Some(reason.to_owned());
     }
     let voters = ids(nodes, votes);
+    // The leader's word counts: a node may store entries although its admin port can't be reached.
+    let down = ids(nodes, |node| seen_by(leader, statuses, node).map_or(node.away, |peer| peer.failed));
     let blocks_writes = |failing: &[u64]| {
         if witness::acts_alone(statuses, leader) {
             return failing.contains(&leader);
         }
-        voters.iter().filter(|id| failing.contains(id)).count() * 2 >= voters.len().max(1)
+        let lost = voters.iter().filter(|id| failing.contains(id) || down.contains(id)).count();
+        voters.iter().any(|id| failing.contains(id)) && lost * 2 >= voters.len()
     };
     let full = answering(statuses, |status| status.disk_full);
     if full.contains(&leader) || blocks_writes(&full) {
         let full = listed(&full, "and");
         return Some(format!("The disk of node {full} is full: no writes are possible until it has space."));
     }
-    let stalled = stalled(statuses).filter(|_| blocks_writes(&answering(statuses, is_stalled)));
-    stalled.map(|stalled| format!("{stalled} Writes wait for a majority of the disks."))
+    let failing = answering(statuses, |status| status.disk_full || is_stalled(status));
+    let stalled = stalled(statuses).filter(|_| blocks_writes(&failing))?;
+    let full =
+        if full.is_empty() { String::new() } else { format!("The disk of node {} is full. ", listed(&full, "and")) };
+    Some(format!("{full}{stalled} Writes wait for a majority of the disks."))
 }
 
 /// The most important problem of the nodes' disks and states.

@@ -37,7 +37,7 @@ fn copies(statuses: &[&StatusView]) -> Option<String> {
     (!twice.is_empty()).then(|| {
         format!(
             "Several processes answer as {}. One probably runs on a copy of the other's disk, or with a wrong --id: find \
-             out which, and stop it.",
+             out which, and stop it. If one node was asked by two names during an election, ask again.",
             named(&twice)
         )
     })

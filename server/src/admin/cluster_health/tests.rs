@@ -74,6 +74,13 @@ fn a_healthy_cluster_is_one_whose_nodes_all_say_so() {
             },
             "Node 1 leads. All 3 nodes are up, but the status of node 3 can't be read from here.",
         ),
+        (
+            |all| {
+                *all = vec![all[1].clone()];
+                all[0].members.iter_mut().for_each(|member| member.admin = None);
+            },
+            "Node 1 leads. Nodes 1 and 3 were not asked, for lack of a known admin address. No problem is reported.",
+        ),
     ];
     expect(three, Severity::Healthy, situations);
 }
@@ -98,6 +105,13 @@ fn each_problem_of_a_cluster_with_a_leader_is_named() {
         (|all| all[1].leader = None, "Node 1 leads. Node 2 is running, but has no connection to the leader"),
         (|all| all[1].read_only = Some("a checksum".to_owned()), "Node 1 leads. The files of node 2 are damaged"),
         (|all| all[1].disk_full = true, "Node 1 leads. The disk of node 2 is full."),
+        (
+            |all| {
+                all.truncate(2);
+                (all[0].peers, all[1].disk_full) = (vec![PeerView { failed: false, ..failed(3) }], true);
+            },
+            "Node 1 leads. Node 3 does not answer. The disk of node 2 is full.", // only its admin port is down
+        ),
         (|all| all[2].disk_waits_ms = 15_300, "Node 1 leads. The disk of node 3 has stored nothing for 15 s."),
         (|all| all[0].disk_waits_ms = 2000, "Node 1 leads. The disk of node 1 has stored nothing for 2 s."),
         (
@@ -132,6 +146,27 @@ fn a_leader_is_not_enough() {
             |all| (all[1].disk_waits_ms, all[2].disk_waits_ms) = (3000, 9000),
             "Node 1 leads. The disk of node 2 has stored nothing for 3 s. The disk of node 3 has stored nothing for 9 \
              s. Writes wait",
+        ),
+        (
+            |all| (all[1].disk_full, _) = (true, all.pop()),
+            "Node 1 leads. Node 3 does not answer. The disk of node 2 is full: no writes are possible",
+        ),
+        (
+            |all| (all[0].peers, all[1].disk_waits_ms) = (vec![failed(3)], 3000),
+            "Node 1 leads. The disk of node 2 has stored nothing for 3 s. Writes wait",
+        ),
+        (
+            |all| (all[1].disk_full, all[2].disk_waits_ms) = (true, 3000),
+            "Node 1 leads. The disk of node 2 is full. The disk of node 3 has stored nothing for 3 s. Writes wait",
+        ),
+        (|all| all.push(StatusView { term: 3, ..all[0].clone() }), "Two nodes with one id."),
+        (|all| all.push(StatusView { role: RoleView::PreCandidate, ..all[1].clone() }), "Two nodes with one id."),
+        (
+            |all| {
+                all.push(all[1].clone());
+                all[3].members[1].address = "copy:1".to_owned();
+            },
+            "Two nodes with one id.",
         ),
         (|all| (all[0].role, all[0].leader) = (RoleView::Follower, None), "No leader."),
         (
