@@ -18,6 +18,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Interval at which the leader is looked up.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Nodes up to version 0.2.1 report a successor that is late with these words, and without a reason.
+const LATE: &str = "within an election timeout";
+
 /// Finds the leader through these admin addresses, and makes it transfer leadership to a node, or
 /// to the one with the most complete log.
 ///
@@ -37,6 +40,7 @@ pub fn run(admin: &[String], to: Option<u64>) -> Result<ExitCode> {
                 Some(new) => return Ok(new),
                 None => "it did not name its successor".to_owned(),
             },
+            Outcome::Refused(refusal) if refusal.reason.is_empty() && refusal.error.contains(LATE) => refusal.error,
             Outcome::Refused(refusal) | Outcome::NotNow(refusal) => {
                 bail!("node {leader} did not transfer leadership: {}", refusal.error)
             }
@@ -79,6 +83,9 @@ mod tests {
         };
         let late = ("409 Conflict", r#"{"error":"not in time","reason":"unknown-outcome"}"#.to_owned());
         run(&[answering(vec![leads(1), late, leads(2)])], Some(2)).expect("node 2 leads");
+        let released =
+            ("409 Conflict", r#"{"error":"it did not become leader within an election timeout"}"#.to_owned());
+        run(&[answering(vec![leads(1), released, leads(2)])], Some(2)).expect("node 2 leads");
         let refused = ("409 Conflict", r#"{"error":"it is silent"}"#.to_owned());
         let error = run(&[answering(vec![leads(1), refused])], Some(2)).expect_err("it is refused");
         assert_eq!(error.to_string(), "node 1 did not transfer leadership: it is silent");
