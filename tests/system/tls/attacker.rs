@@ -48,7 +48,9 @@ pub(crate) fn forge(cluster: &Processes, posing_as: u64, tls: Option<Tls>) -> us
             .collect();
         let own = TcpListener::bind("127.0.0.1:0").expect("a port");
         own.set_nonblocking(true).expect("a socket can be set up");
-        let address: SocketAddr = own.local_addr().expect("it is bound");
+        // With a member's own address, a caller is accepted without a wait.
+        let member = cluster.nodes().iter().find(|node| node.id == posing_as);
+        let address: SocketAddr = member.map_or(own.local_addr().expect("it is bound"), |member| member.listen);
         let config = TransportConfig {
             cluster: "ukehi".to_owned(),
             id: NodeId(posing_as),

@@ -27,11 +27,20 @@ fn standing(cluster: &Processes) -> ClusterFacts {
     ClusterFacts { leader, term: status.term, members: status.members.len(), value }
 }
 
+/// Kills node 1 or 2, and returns its id. Nobody can pose as a member that answers.
+fn kill_a_follower(cluster: &mut Processes) -> u64 {
+    let follower = if cluster.leader() == 1 { 2 } else { 1 };
+    cluster.kill(follower);
+    follower
+}
+
 #[test]
 fn forged_messages_require_the_nodes_certificate() {
-    let cluster = Processes::start_secured(3, &[]);
-    let certificates = cluster.certificates();
+    let mut cluster = Processes::start_secured(3, &[]);
     cluster.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
+    let follower = kill_a_follower(&mut cluster);
+    let name = format!("node-{follower}");
+    let certificates = cluster.certificates();
     let before = standing(&cluster);
     let directory = tempfile::tempdir().expect("a directory");
     let made =
@@ -39,20 +48,20 @@ fn forged_messages_require_the_nodes_certificate() {
     let [strangers, other_cluster] = [made("strangers", "ukehi", 365), made("other", "staging", 365)];
     for (attacker, tls) in [
         ("without a certificate", None),
-        ("with one of another authority", Some(strangers.open("node-1"))),
-        ("with one of another cluster", Some(other_cluster.open("node-1"))),
-        ("with that of another node", Some(certificates.open("node-2"))),
+        ("with one of another authority", Some(strangers.open(&name))),
+        ("with one of another cluster", Some(other_cluster.open(&name))),
+        ("with that of another node", Some(certificates.open("node-3"))),
         ("with an operator's", Some(certificates.open("operator"))),
     ] {
-        assert_eq!(forge(&cluster, 1, tls), 0, "{attacker}, somebody was let in");
+        assert_eq!(forge(&cluster, follower, tls), 0, "{attacker}, somebody was let in");
         assert_eq!(standing(&cluster), before, "{attacker}");
     }
 
     // As a control, the same messages succeed against a cluster without TLS: they delete its keys
     // and depose its leader.
-    let open = Processes::start(3);
+    let mut open = Processes::start(3);
     open.node(1).connect().set::<_, _, ()>("kept", "as it was").expect("it serves");
-    let follower = if open.leader() == 1 { 2 } else { 1 };
+    let follower = kill_a_follower(&mut open);
     // A busy machine may not connect the attacker before its time is over.
     wait_until("anybody is let in, and deletes the keys", || {
         let is_let_in = forge(&open, follower, None) > 0;
