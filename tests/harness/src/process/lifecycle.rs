@@ -31,6 +31,7 @@ impl Processes {
         }
         let child = program
             .args(arguments)
+            .env_remove("UKEHI_OTHER") // a node refuses variables that look like options
             .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log)
