@@ -54,7 +54,7 @@ await page.screenshot({ path: `${pictures}/strained.png` });
 console.log(`node ${second} leads`);
 
 // The events in between depend on the timing.
-await happened('has received all data');
+await happened('/has received all data|probably a disk was replaced/');
 await mood('well');
 console.log('the disk is restored');
 
