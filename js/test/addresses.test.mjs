@@ -80,10 +80,10 @@ test('a node that joins answers members where they are', () => {
 
 test('nodes that are not members are not stored, and are forgotten', () => {
   const table = running();
-  table.setAnnounced(9, 'stranger');
+  table.setAnnounced(9, 'nonmember');
   assert.equal(table.toStore(), running().toStore());
   table.forgetOthers((id) => id === 9);
-  assert.deepEqual(table.addresses(9, LATER), ['stranger']);
+  assert.deepEqual(table.addresses(9, LATER), ['nonmember']);
   table.forgetOthers(() => false);
   assert.deepEqual(table.addresses(9, LATER), []);
   assert.deepEqual(table.addresses(2, LATER), ['old']);

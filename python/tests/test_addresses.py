@@ -82,10 +82,10 @@ class Table(unittest.TestCase):
 
     def test_nodes_that_are_not_members_are_not_stored_and_are_forgotten(self) -> None:
         table = running()
-        table.set_announced(9, "stranger")
+        table.set_announced(9, "nonmember")
         self.assertEqual(table.to_store(), running().to_store())
         table.forget_others(lambda id: id == 9)
-        self.assertEqual(table.addresses(9, LATER), ["stranger"])
+        self.assertEqual(table.addresses(9, LATER), ["nonmember"])
         table.forget_others(lambda _: False)
         self.assertEqual((table.addresses(9, LATER), table.addresses(2, LATER)), ([], ["old"]))
 

@@ -323,11 +323,11 @@ mod tests {
 
     #[test]
     fn nodes_that_are_not_members_are_not_stored_and_are_forgotten() {
-        let (mut table, stranger) = (running(), NodeId(9));
-        table.set_announced(stranger, "stranger");
+        let (mut table, nonmember) = (running(), NodeId(9));
+        table.set_announced(nonmember, "nonmember");
         assert_eq!(table.to_store(), running());
-        table.forget_others(|id| id == stranger);
-        assert_eq!(table.addresses(stranger, LATER), ["stranger"]);
+        table.forget_others(|id| id == nonmember);
+        assert_eq!(table.addresses(nonmember, LATER), ["nonmember"]);
         table.forget_others(|_| false);
         assert_eq!(table, running());
     }

@@ -331,20 +331,20 @@ mod tests {
     fn a_nonmember_is_answered_while_it_is_connected() {
         let peers = peers(&[1, 2]);
         assert!(peers.has_room_for(NODE_3) && !peers.has_room_for(NodeId(1)) && !peers.has_room_for(NodeId(0)));
-        let stranger = enter(&peers, 3, "host3:1");
+        let nonmember = enter(&peers, 3, "host3:1");
         assert_eq!(dialled(&peers).len(), 2);
-        drop(stranger);
+        drop(nonmember);
         assert_eq!(dialled(&peers), ["host2:1"]);
     }
 
     #[test]
     fn connections_survive_joining_and_removal() {
         let peers = peers(&[1, 2]);
-        let (stranger, member) = (enter(&peers, 3, "host3:1"), enter(&peers, 2, "host2:1"));
+        let (nonmember, member) = (enter(&peers, 3, "host3:1"), enter(&peers, 2, "host2:1"));
         peers.set_members(VERSION, &members(&[1, 3]));
-        assert!(Arc::ptr_eq(&stranger.peer, &peers.get(NODE_3).unwrap()));
+        assert!(Arc::ptr_eq(&nonmember.peer, &peers.get(NODE_3).unwrap()));
         assert!(Arc::ptr_eq(&member.peer, &peers.get(NODE_2).unwrap()));
-        drop((stranger, member));
+        drop((nonmember, member));
         assert_eq!(dialled(&peers), ["host3:1"]);
     }
 
@@ -354,7 +354,7 @@ mod tests {
         let mut visits = Vec::new();
         for id in 10..26 {
             assert!(peers.has_room_for(NodeId(id)));
-            visits.push(enter(&peers, id, "stranger:1"));
+            visits.push(enter(&peers, id, "nonmember:1"));
         }
         assert!(!peers.has_room_for(NodeId(26)));
         assert!(peers.has_room_for(NODE_2) && peers.has_room_for(NodeId(10)), "members and those that are here");

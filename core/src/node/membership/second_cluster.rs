@@ -7,7 +7,7 @@
 //!
 //! Only a node that is still alone in the first configuration of its own cluster stops. Clusters that
 //! have changed their members, or were restored or recovered, refuse such messages and continue: a
-//! stranger must not be able to stop them.
+//! node of another cluster must not be able to stop them.
 //!
 //! The hard state records the stop, since the messages may be late again after a restart. The log
 //! stays as it is. A read-only node shows it, and [`Node::bootstrap_from_log`] continues it.
